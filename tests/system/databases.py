@@ -1,6 +1,7 @@
 """The database connectors copy exactly, or say in their status why they cannot."""
 
 import json
+import re
 from typing import Any
 
 from harness import has, lacks, until
@@ -28,27 +29,8 @@ WARY, WARY_CAPTURE = {"connection.trustSearchPath": "false"}, {"database.trust.s
 OVERLOADS = f"""CREATE FUNCTION to_jsonb(pg_attribute) RETURNS jsonb {FAILS};
     CREATE FUNCTION greater(varchar, varchar) RETURNS bool {FAILS};
     CREATE OPERATOR > (FUNCTION = greater, LEFTARG = varchar, RIGHTARG = varchar);"""
-TRIGGER = """CREATE FUNCTION later() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {}; RETURN new; END$$;
-    CREATE TRIGGER later BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION later();"""
-# Both functions search an open schema, but a write to t reaches neither.
-UNREACHED = """CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (v text, m mood);
-    CREATE SCHEMA porch; GRANT CREATE ON SCHEMA porch TO passer;
-    CREATE TYPE tone AS ENUM ('ok'); ALTER TYPE tone OWNER TO maker;
-    CREATE FUNCTION tune(mood) RETURNS tone LANGUAGE sql SET search_path = porch
-        AS 'SELECT NULL::public.tone';
-    CREATE CAST (mood AS tone) WITH FUNCTION tune; ALTER FUNCTION tune OWNER TO maker;
-    CREATE TYPE size AS ENUM ('ok'); CREATE TABLE sizes (s size);
-    CREATE FUNCTION weigh(size, size) RETURNS int LANGUAGE sql SET search_path = porch AS 'SELECT 0';
-    ALTER FUNCTION weigh OWNER TO maker;"""
-CLASS = "CREATE OPERATOR CLASS ops {} FOR TYPE size USING btree AS FUNCTION 1 weigh(size, size);"
-AUDIT = TRIGGER.format("EXECUTE format('SELECT %L', new.v)")
-UNNAMED_CALLS = (
-    CLASS.format("") + "ALTER TABLE t ADD s size; CREATE INDEX ON t (s ops)",
-    CLASS.format("") + "CREATE TABLE p (s size) INHERITS (t); CREATE INDEX ON p (s ops)",
-    CLASS.format("") + "DROP TABLE t; CREATE TABLE t (v text, s size) PARTITION BY RANGE (s ops)",
-    CLASS.format("DEFAULT") + TRIGGER.format("PERFORM greatest(s, s) FROM sizes"),
-    TRIGGER.format("PERFORM new.m::tone") + "ALTER TYPE mood OWNER TO passer",
-)
+TRIGGER = """CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RETURN new; END$$;
+    CREATE TRIGGER pass BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION pass();"""
 
 
 class Databases(Pipelines):
@@ -357,57 +339,95 @@ class Databases(Pipelines):
         self.worker.put(name, {**source.capture(), "event.converting.failure.handling.mode": "warn"})
         self.worker.shows(name, "Its event lacks it")
 
-    def test_a_filter_searches_no_schema_that_is_open_to_other_users(self) -> None:
-        source = self.server.database(f"""{OVERLOADS} CREATE EXTENSION citext;
-            CREATE USER guest; GRANT CREATE ON SCHEMA public TO guest;
-            CREATE TABLE a (id int PRIMARY KEY, v varchar, c citext);
-            INSERT INTO a VALUES (1, 'a', 'A'), (2, 'b', 'B')""")
-        for condition in ("v > 'a'", "c = 'b'", "c OPERATOR(public.=) 'a'"):
-            conditions = [{"data-collection": "public.a", "filter": condition}]
-            data = {"data-collections": ["public.a"], "additional-conditions": conditions}
-            request = json.dumps({"type": "execute-snapshot", "data": data})
+    def warnings_of_path(self, database: Database) -> int:
+        return self.place.log().count(f"of the database {database.name} ")
+
+    def test_a_filter_runs_in_an_open_schema_unless_that_is_refused(self) -> None:
+        self.server.database("CREATE USER guest")
+        conditions = [{"data-collection": "public.a", "filter": "c = 'b'"}]
+        data = {"data-collections": ["public.a"], "additional-conditions": conditions}
+        request = json.dumps({"type": "execute-snapshot", "data": data})
+        for trust in ({}, WARY_CAPTURE):
+            source = self.server.database("""CREATE EXTENSION citext; GRANT CREATE ON SCHEMA public TO guest;
+                CREATE TABLE a (id int PRIMARY KEY, c citext); INSERT INTO a VALUES (1, 'A'), (2, 'B')""")
             send(self.node, f"{source.name}-signal", [request], key=source.name)
-        name = self.capture(
-            source, {**WARY_CAPTURE, "snapshot.mode": "never", "signal.enabled.channels": "kafka"}
-        )
-        self.becomes([{"id": 2, "v": "b", "c": "B"}, {"id": 1, "v": "a", "c": "A"}], self.rows, source)
-        self.worker.shows(name, "The operators of c are in the schema public")
+            self.capture(source, {**trust, "snapshot.mode": "never", "signal.enabled.channels": "kafka"})
+            if trust:
+                self.worker.shows(source.name, "REVOKE CREATE ON SCHEMA public FROM guest;")
+            else:
+                self.becomes([{"id": 2, "c": "B"}], self.rows, source)
 
-    def test_a_heartbeat_runs_in_an_open_schema_if_it_is_built_in_or_trusted(self) -> None:
+    def test_a_heartbeat_runs_in_an_open_schema_unless_that_is_refused(self) -> None:
         source = self.server.database(f"{ONE_ROW} CREATE USER caller; GRANT ALL ON SCHEMA public TO caller")
-        beat = "SELECT pg_logical_emit_message(true, 'beat', '')"
-        config = {
-            **source.capture(),
-            **WARY_CAPTURE,
-            "heartbeat.interval.ms": 200,
-            "heartbeat.action.query": beat,
-        }
-        name = self.capture(source, config)
-        until("a heartbeat is logged", lambda: texts(self.node, f"{name}.message"))
-        config["heartbeat.action.query"] = "UPDATE a SET v = lower('Y')"
-        self.worker.put(name, config)
-        self.worker.shows(name, "FAILED", "REVOKE CREATE ON SCHEMA public FROM caller;")
-        self.worker.put(name, {**config, "database.trust.search.path": True})
+        beat = {"heartbeat.interval.ms": 200, "heartbeat.action.query": "UPDATE a SET v = lower('Y')"}
+        name = self.capture(source, beat)
         self.becomes(["(1,y)"], source.rows, "a")
+        self.assertEqual(self.warnings_of_path(source), 1)
 
-    def test_a_query_trusts_the_owner_of_its_tables_and_no_third_user(self) -> None:
-        source = self.server.database(f"""CREATE USER shop; CREATE USER reports; CREATE ROLE unused;
-            CREATE SCHEMA shop AUTHORIZATION shop; SET ROLE shop; {ONE_ROW}
-            GRANT ALL ON SCHEMA shop TO reports, unused; GRANT SELECT ON a TO reports""")
-        login = {"connection.url": f"jdbc:postgresql://127.0.0.1:{source.port}/{source.name}?user=reports"}
-        config = {**source.jdbc("Source"), **login, "connection.currentSchema": "shop", "mode": "bulk"}
-        query = {"query": "SELECT upper(v) FROM a", "topic.prefix": source.name, "poll.interval.ms": 200}
-        name = self.worker.put(source.name, {**config, **WARY, **query})
-        until("the query runs", lambda: texts(self.node, name))
+        beat |= {"heartbeat.action.query": "UPDATE a SET v = lower('Z')"}
+        self.worker.put(name, {**source.capture(), **beat, "database.trust.search.path": True})
+        self.becomes(["(1,z)"], source.rows, "a")
+        self.assertEqual(self.warnings_of_path(source), 1)
+        self.worker.put(name, {**source.capture(), **beat, **WARY_CAPTURE})
+        self.worker.shows(name, "FAILED", "REVOKE CREATE ON SCHEMA public FROM caller;")
+        initial = {"database.initial.statements": "SELECT lower('Y')"}
+        has(self.worker.refusal({**source.capture(), **initial, **WARY_CAPTURE}), "FROM caller;")
+
+    def test_an_open_schema_gets_one_warning_and_none_if_it_is_trusted(self) -> None:
+        self.server.database("CREATE USER dashboards")
+        query = {"mode": "bulk", "query": "SELECT upper(v) FROM a", "poll.interval.ms": 100}
+        for trust, warnings in (({}, 2), ({"connection.trustSearchPath": "true"}, 0)):
+            database = self.server.database(f"""{ONE_ROW} CREATE TABLE t (upper text); {TRIGGER}
+                GRANT CREATE ON SCHEMA public TO PUBLIC""")
+            topic = database.name
+            self.sink(database, trust, struct(upper=("string", "X")))
+            self.worker.put(
+                f"{topic}-in", {**database.jdbc("Source"), **trust, **query, "topic.prefix": topic}
+            )
+            self.becomes(["(X)"] * 5, lambda copy: copy.rows("t")[:5], database)
+            self.assertEqual(self.warnings_of_path(database), warnings)
+            lacks(self.worker.status(topic) + self.worker.status(f"{topic}-in"), "warnings")
+
+    def test_the_owner_of_the_tables_is_no_third_user(self) -> None:
+        self.server.database("CREATE USER shop; CREATE USER reports; CREATE ROLE unused")
+        for schema in (
+            "CREATE SCHEMA shop AUTHORIZATION shop; CREATE TABLE other ()",
+            "CREATE SCHEMA shop; GRANT ALL ON SCHEMA shop TO shop",
+        ):
+            source = self.server.database(f"""{schema}; GRANT ALL ON SCHEMA shop TO reports, unused;
+                SET ROLE shop; {ONE_ROW} GRANT SELECT ON a TO reports""")
+            url = f"jdbc:postgresql://127.0.0.1:{source.port}/{source.name}?user=reports&currentSchema=shop"
+            query = {"mode": "bulk", "query": "SELECT upper(v) FROM a", "topic.prefix": source.name}
+            name = self.worker.put(
+                source.name, {**source.jdbc("Source"), "connection.url": url, **WARY, **query}
+            )
+            self.becomes(True, lambda topic: bool(texts(self.node, topic)), name)
+            self.assertEqual(self.warnings_of_path(source), 0)
         source.sql("CREATE USER intern NOINHERIT IN ROLE unused")
+        self.worker.call("POST", f"/connectors/{name}/tasks/0/restart")
         self.worker.shows(name, "FAILED", "user intern", "REVOKE CREATE ON SCHEMA shop FROM unused;")
+
+    def test_a_batch_into_a_plain_table_costs_five_statements(self) -> None:
+        target = self.server.database("CREATE TABLE t (n int PRIMARY KEY)")
+        target.log_statements()
+        start = len(self.place.log())
+        values = [json.dumps({"n": number}) for number in range(40)]
+        self.sink(target, {**PLAIN_JSON, "consumer.override.max.poll.records": 1}, *values)
+        self.becomes(40, lambda: self.place.log()[start:].count(": COMMIT"))
+        statements = re.findall("LOG:  (?:statement|execute)", self.place.log()[start:])
+        # A task's start takes the others.
+        self.assertLessEqual(len(statements), 40 * 5 + 10)
 
     def test_a_publications_row_filter_runs_no_overload(self) -> None:
         source = self.server.database(f"""CREATE TABLE a (n int[]); INSERT INTO a VALUES (ARRAY[1]), (NULL);
             CREATE PUBLICATION dbz_publication FOR TABLE a WHERE (cardinality(n) = 1);
             CREATE FUNCTION cardinality(int[]) RETURNS int {FAILS}""")
-        self.capture(source, {})
-        self.becomes([{"n": [1]}], self.rows, source)
+        source.sql("ALTER TABLE a ADD id serial PRIMARY KEY")
+        self.capture(source, {"signal.enabled.channels": "kafka"})
+        self.becomes([{"n": [1], "id": 1}], self.rows, source)
+        request = {"type": "execute-snapshot", "data": {"data-collections": ["public.a"]}}
+        send(self.node, f"{source.name}-signal", [json.dumps(request)], key=source.name)
+        self.becomes([{"n": [1], "id": 1}] * 2, self.rows, source)
 
     def test_an_incremental_snapshot_compares_keys_whatever_the_search_path(self) -> None:
         request = json.dumps({"type": "execute-snapshot", "data": {"data-collections": ["public.a"]}})
@@ -435,7 +455,7 @@ class Databases(Pipelines):
         self.becomes(2, lambda: len(texts(self.node, f"{source.name}a")))
         query = "SELECT * FROM a WHERE v::varchar > 'a'"
         self.worker.put("query", {**source.jdbc("Source"), **config, **WARY, "query": query})
-        self.worker.shows("query", "FAILED", "tenant owns an overload")
+        self.worker.shows("query", "FAILED", "user tenant", "owns an overload of >")
 
     def test_a_sink_runs_no_overload_and_refuses_a_trigger_that_could(self) -> None:
         config = {"insert.mode": "update", "pk.mode": "record_key", "pk.fields": "k", "delete.enabled": True}
@@ -457,7 +477,10 @@ class Databases(Pipelines):
                 AS $$BEGIN new.v := lower(new.v); RETURN new; END$$;
             CREATE TRIGGER fold BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fold()""")
         self.worker.shows(
-            self.sink(target, PLAIN_JSON | WARY, '{"v":"A"}'), "FAILED", "lodger owns an overload"
+            self.sink(target, PLAIN_JSON | WARY, '{"v":"A"}'),
+            "FAILED",
+            "user lodger",
+            "owns an overload of lower",
         )
 
     def test_a_partitions_trigger_runs_in_an_open_schema_unless_that_is_refused(self) -> None:
@@ -471,61 +494,11 @@ class Databases(Pipelines):
         self.worker.shows(target.name, "FAILED", "REVOKE CREATE ON SCHEMA public FROM visitor;")
         self.worker.put(target.name, config)
         self.becomes(["(a)"], target.rows, "p")
-        until("it warns", lambda: "The user visitor may create" in self.worker.place.log())
 
-    def test_a_sink_notices_later_grants_and_paths_that_functions_set(self) -> None:
-        self.server.database("CREATE USER latecomer; CREATE USER auditor")
-        for change in (
-            "GRANT CREATE ON SCHEMA audit TO latecomer",
-            "ALTER FUNCTION pass SET search_path = lobby",
-            TRIGGER.format("SET LOCAL search_path = lobby"),
-            TRIGGER.format("PERFORM set_config('search_path', new.v, true)"),
-            TRIGGER.format("PERFORM helper()"),
-            "ALTER TABLE t ADD CHECK (helper())",
-            "CREATE TABLE part (CHECK (helper())) INHERITS (t)",
-            "CREATE TABLE part (m mood) INHERITS (t); CREATE INDEX ON part (weigh(m))",
-            TRIGGER.format("PERFORM ### NULL"),
-            TRIGGER.format("PERFORM 'ok'::mood::int"),
-        ):
-            target = self.server.database("""CREATE TABLE t (v text);
-                CREATE SCHEMA lobby; GRANT CREATE ON SCHEMA lobby TO latecomer;
-                CREATE FUNCTION helper() RETURNS bool LANGUAGE sql SET search_path = lobby AS 'SELECT true';
-                CREATE TYPE mood AS ENUM ('ok');
-                CREATE FUNCTION weigh(mood) RETURNS int IMMUTABLE LANGUAGE sql
-                    SET search_path = lobby AS 'SELECT 1';
-                CREATE CAST (mood AS int) WITH FUNCTION weigh;
-                CREATE OPERATOR ### (RIGHTARG = mood, FUNCTION = weigh);
-                CREATE SCHEMA v; CREATE DOMAIN v.new AS int CHECK (helper());
-                CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql SET search_path = audit
-                    AS $$BEGIN PERFORM set_config('app.last', new.v, true); RETURN new; END$$;
-                CREATE SCHEMA audit AUTHORIZATION auditor; ALTER FUNCTION pass OWNER TO auditor;
-                CREATE TRIGGER pass BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION pass()""")
-            name = self.sink(target, PLAIN_JSON | WARY, '{"v":"a"}')
-            self.becomes(["(a)"], target.rows, "t")
-            target.sql(change)
-            send(self.node, name, ['{"v":"b"}'])
-            self.worker.shows(name, "FAILED", "FROM latecomer;")
-            self.assertEqual(target.rows("t"), ["(a)"])
-            self.worker.clear()
-
-    def test_a_sink_follows_operator_classes_and_casts(self) -> None:
-        self.server.database("CREATE USER passer; CREATE USER maker")
-        target = self.server.database(UNREACHED + CLASS.format("DEFAULT") + AUDIT)
-        self.sink(target, PLAIN_JSON | WARY, '{"v":"a"}')
-        self.becomes(["(a,)"], target.rows, "t")
-        for call in UNNAMED_CALLS:
-            self.worker.clear()
-            target = self.server.database(UNREACHED + call)
-            self.worker.shows(self.sink(target, PLAIN_JSON | WARY, '{"v":"a"}'), "FAILED", "FROM passer;")
-
-    def test_a_heartbeat_is_checked_in_the_path_that_it_sets(self) -> None:
-        source = self.server.database(f"{ONE_ROW} CREATE USER renter; CREATE SCHEMA AUTHORIZATION renter")
-        beat = "SET LOCAL search_path = {}; UPDATE a SET v = lower('Y')"
-        config = {**source.capture(), **WARY_CAPTURE, "heartbeat.interval.ms": 200}
-        name = self.capture(source, {**config, "heartbeat.action.query": beat.format("public")})
-        self.becomes(["(1,y)"], source.rows, "a")
-        self.worker.put(name, {**config, "heartbeat.action.query": beat.format("public, renter")})
-        self.worker.shows(name, "FAILED", "renter owns the schema")
+        plain = self.server.database("""GRANT CREATE ON SCHEMA public TO visitor;
+            CREATE TABLE t (v text PRIMARY KEY, w text REFERENCES t)""")
+        self.sink(plain, PLAIN_JSON | WARY, '{"v":"a"}')
+        self.becomes(["(a,)"], plain.rows, "t")
 
     def test_a_poll_accounts_for_every_row(self) -> None:
         source = self.server.database("CREATE TABLE a (m money, n numeric(3), at timestamp NOT NULL)")
@@ -664,9 +637,13 @@ class Databases(Pipelines):
         value = '{"r":"{1,123456789.125}","n":149,"d":"9007199254740993"}'
         self.worker.shows(self.sink(target, PLAIN_JSON, value), "t.r (", "t.n (", "t.d (")
 
-    def test_a_poll_warns_of_cut_microseconds_and_reads_one_bit_as_a_boolean(self) -> None:
+    def test_a_poll_counts_cut_microseconds_and_reads_one_bit_as_a_boolean(self) -> None:
         source = self.server.database("CREATE TABLE a (id serial, at timestamp, yes bit(1), no bit(1))")
         source.sql("INSERT INTO a VALUES (1, '1970-01-01 00:00:00.123456', '1', '0')")
         self.worker.put("cut", {**source.jdbc("Source"), "mode": "incrementing", "topic.prefix": "cut-"})
         self.becomes([{"id": 1, "at": 123, "yes": True, "no": False}], self.payloads, "cut-a")
-        self.worker.shows("cut", "cut to milliseconds", "timestamp.granularity")
+        self.worker.shows("cut", '"rounded_values":1')
+        lacks(self.worker.status("cut"), "warnings")
+        as_text = {"mode": "incrementing", "topic.prefix": "bits-", "ottla.logical.types": False}
+        self.worker.put("bits", {**source.jdbc("Source"), **as_text})
+        self.becomes([{"id": 1, "at": 123, "yes": "1", "no": "0"}], self.payloads, "bits-a")

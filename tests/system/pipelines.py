@@ -280,6 +280,10 @@ class Database:
                 self.sql("SELECT pg_reload_conf()")
             commit.result()
 
+    def log_statements(self) -> None:
+        """Makes the server log each statement of this database's later sessions."""
+        self.sql(f"ALTER DATABASE {self.name} SET log_statement = 'all'")
+
     def await_confirmation(self) -> None:
         """Waits until the database's slots have passed all commits so far."""
         [(end,)] = self.sql("SELECT pg_current_wal_flush_lsn()")

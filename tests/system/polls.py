@@ -1,4 +1,4 @@
-"""The JDBC source waits for rows that are committed late, or warns that it cannot."""
+"""The JDBC source waits for rows that are committed late, and is silent and cheap otherwise."""
 
 import json
 import sqlite3
@@ -6,7 +6,7 @@ import subprocess
 from typing import Any
 
 import psycopg
-from harness import lacks
+from harness import lacks, until
 from pipelines import (
     NAMES,
     PLAIN_JSON,
@@ -117,28 +117,52 @@ class Polls(Pipelines):
         session.execute("TABLE a")
         source.sql(INSERT)
         self.becomes([2, 1, 3], self.ids, f"{name}a")
-        self.worker.shows(name, "timestamp.delay.interval.ms is 0")
 
-    def test_a_gap_is_warned_of_where_writers_cannot_be_awaited(self) -> None:
-        for obstacle in (
-            "ALTER SEQUENCE a_id_seq CACHE 9",
-            "REVOKE SELECT ON pg_locks FROM public",
-        ):
-            source = self.server.database(f"{TABLES} {obstacle}; {INSERT}")
-            name = self.poll(source, "incrementing")
-            self.becomes([1], self.ids, f"{name}a")
-            lacks(self.worker.status(name), "has gaps")
-            source.sql("INSERT INTO a VALUES (3)")
-            self.worker.shows(name, "has gaps")
+    def test_a_healthy_source_shows_no_warning(self) -> None:
+        source = self.server.database(f"""{TABLES} ALTER TABLE a ADD v text; ALTER SEQUENCE a_id_seq CACHE 9;
+            CREATE TABLE c (id int PRIMARY KEY); INSERT INTO c VALUES (5); GRANT SELECT ON c TO poller""")
+        names = [self.poll(source, mode) for mode in MODES]
+        names.append(self.poll(source, "incrementing", {"table.whitelist": "a,c"}))
+        topics = [f"{name}a" for name in names]
+        names.append(self.poll(source, "incrementing", {"query": "TABLE a"}))
+        changes = ("", "UPDATE a SET v = 'paid';", "DELETE FROM a;", "ALTER TABLE a ADD w int;", "")
+        for count, change in enumerate(changes, 1):
+            source.sql(change + INSERT)
+            for topic in (*topics, names[-1]):
+                self.becomes(count, lambda topic: len(self.ids(topic)), topic)
+        for name in names:
+            lacks(self.worker.status(name), "warnings")
 
-    def test_a_gap_warns_even_in_an_identity_column(self) -> None:
-        source = self.server.database(f"""{TABLES} INSERT INTO a VALUES (5);
-            CREATE TABLE c (id int GENERATED ALWAYS AS IDENTITY (START 5));
-            INSERT INTO c DEFAULT VALUES; GRANT SELECT ON c TO poller""")
-        name = self.poll(source, "incrementing", {"table.whitelist": "a,c"})
-        self.becomes([5], self.ids, f"{name}c")
-        self.worker.shows(name, f"{name}a may miss")
-        self.worker.shows(name, f"{name}c may miss")
+    def test_a_table_is_recounted_only_after_it_has_changed(self) -> None:
+        for config in ({"table.whitelist": "a"}, {"query": "SELECT * FROM v"}):
+            source = self.server.database("""CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int);
+                INSERT INTO a SELECT generate_series(2, 500); CREATE VIEW v AS TABLE a;
+                GRANT SELECT ON a, v TO poller; SELECT pg_stat_force_next_flush()""")
+            source.log_statements()
+            start = len(self.place.log())
+            topic = self.poll(source, "incrementing", config) + config.get("table.whitelist", "")
+            self.becomes(499, lambda topic: len(self.ids(topic)), topic)
+            source.sql("INSERT INTO b VALUES (1)")
+            self.assertEqual(self.recounts_within_polls(start), 0)
+
+            source.sql("INSERT INTO a VALUES (1)")
+            self.becomes([1], lambda topic: self.ids(topic)[499:], topic)
+            until("the recounts end", lambda: self.recounts_within_polls(len(self.place.log())) == 0)
+            self.worker.clear()
+
+    def recounts_within_polls(self, start: int) -> int:
+        """Counts the recounts in the server's log from `start` on, once it has thirty polls."""
+        until("the source polls", lambda: self.place.log()[start:].count("DESC LIMIT 1") >= 30)
+        return self.place.log()[start:].count("SELECT COUNT(*)")
+
+    def test_a_late_row_is_found_where_writers_cannot_be_seen(self) -> None:
+        source = self.server.database(f"{TABLES} REVOKE SELECT ON pg_locks FROM public")
+        source.sql("INSERT INTO a VALUES (2)")
+        name = self.poll(source, "incrementing")
+        self.becomes([2], self.ids, f"{name}a")
+        lacks(self.worker.status(name), "warnings")
+        source.sql("INSERT INTO a VALUES (1), (3)")
+        self.becomes([2, 3, 1], self.ids, f"{name}a")
 
     def test_a_row_behind_the_offset_is_delivered_once(self) -> None:
         source = self.server.database(f"{TABLES} INSERT INTO a VALUES (1, '2020-01-01'), (5, '2020-01-05')")
@@ -146,7 +170,6 @@ class Polls(Pipelines):
         names = [self.poll(source, mode, config) for mode in MODES]
         for name in names:
             self.becomes([1, 5], self.ids, f"{name}a")
-            self.worker.shows(name, "may miss")
         self.becomes(True, lambda: all(map(self.worker.offsets, names)))
         offsets = list(map(self.worker.offsets, names))
         for change, ids in (
@@ -175,49 +198,13 @@ class Polls(Pipelines):
         session.execute("INSERT INTO a VALUES (1), (9)")
         self.worker.call("PUT", f"/connectors/{name}/resume")
         self.becomes([9], self.ids, name)
-        session.execute("INSERT INTO a VALUES (2), (7)")
-        self.worker.shows(name, "has gaps", "lacks rows", "A query does not show")
+        # The recount that finds this row has also counted the rows before the offset.
+        session.execute("INSERT INTO a VALUES (7)")
         self.becomes([9, 7], self.ids, name)
-
-    def test_a_table_that_is_emptied_or_refilled_between_polls_warns(self) -> None:
-        for change in (
-            "TRUNCATE a RESTART IDENTITY",
-            f"TRUNCATE a RESTART IDENTITY; {INSERT * 4}",
-            f"DROP TABLE a, b; {TABLES} {INSERT * 3}",
-        ):
-            source = self.server.database(TABLES)
-            name = self.poll(source, "incrementing")
-            for ids in ([1], [1, 2], [1, 2, 3]):
-                source.sql(INSERT)
-                self.becomes(ids, self.ids, f"{name}a")
-            lacks(self.worker.status(name), "may lack")
-            lacks(self.worker.status(name), "would miss")
-            self.begin(source, change).commit()
-            self.worker.shows(name, "is gone or has changed")
-
-    def test_a_resumed_task_warns_if_its_table_was_emptied(self) -> None:
-        source = self.server.database(TABLES + INSERT)
-        name = self.poll(source, "incrementing")
-        self.becomes(True, lambda: bool(self.worker.offsets(name)))
-        self.worker.call("PUT", f"/connectors/{name}/stop")
-        self.worker.shows(name, "STOPPED")
-        source.sql("TRUNCATE a RESTART IDENTITY")
-        self.worker.call("PUT", f"/connectors/{name}/resume")
-        self.worker.shows(name, "is gone or has changed")
-
-    def test_numbers_that_need_not_rise_warn_from_the_first_row(self) -> None:
-        session = sqlite3.connect(self.place.path / "reuse.db", isolation_level=None)
-        self.addCleanup(session.close)
-        session.execute("PRAGMA journal_mode = WAL")
-        for table, key in (("a", "PRIMARY KEY AUTOINCREMENT"), ("b", "PRIMARY KEY"), ("c", "NOT NULL")):
-            session.execute(f"CREATE TABLE {table} (id INTEGER {key}, v TEXT)")
-            session.execute(f"INSERT INTO {table} VALUES (1, 'old')")
-        name = self.poll(self.server.database(), "incrementing", {"connection.url": "jdbc:sqlite:reuse.db"})
-        self.worker.shows(name, "declared AUTOINCREMENT", "does not count up")
-        session.executescript("BEGIN; DELETE FROM b; INSERT INTO b (v) VALUES ('new'); COMMIT")
-        self.worker.shows(name, f"{name}b may lack rows")
-        lacks(self.worker.status(name), f"{name}a would miss")
-        lacks(self.worker.status(name), f"{name}a may lack")
+        lacks(self.worker.status(name), "lacks rows")
+        session.execute("INSERT INTO a VALUES (2)")
+        self.worker.shows(name, "lacks rows")
+        self.assertEqual(self.ids(name), [9, 7])
 
     def test_mariadb_is_read_up_to_its_first_uncommitted_row(self) -> None:
         maria = MariaDb(self.place)

@@ -10,7 +10,7 @@ from typing import Any
 import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
 from copies import mirror
-from harness import OTTLA, PATIENCE_S, Node, address, folder, has, three, until, voters
+from harness import OTTLA, PATIENCE_S, Node, address, folder, has, lacks, three, until, voters
 from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, struct, texts
 from readers import Readers, column
 
@@ -124,6 +124,34 @@ class Parts(Pipelines):
             self.assertEqual(len(texts(self.node, f"{source.name}.public.a")), len(wanted))
             self.becomes(wanted, bucket.lines, "lines")
             self.becomes(wanted, texts, self.node, "old.t")
+
+    def test_polls_go_on_from_their_offsets(self) -> None:
+        server = Postgres(self.enterContext(folder()))
+        self.addCleanup(server.stop)
+        source = server.database("CREATE TABLE a (id serial, at timestamptz NOT NULL DEFAULT now())")
+        target = server.database()
+        modes = {"number": "incrementing", "time": "timestamp", "both": "timestamp+incrementing"}
+        columns = {"incrementing.column.name": "id", "timestamp.column.name": "at", "poll.interval.ms": 100}
+        polled = {**source.jdbc("Source"), **columns}
+        self.worker.connectors = {
+            **{f"{name}a": {**polled, "mode": mode, "topic.prefix": name} for name, mode in modes.items()},
+            "query": {**polled, "mode": "incrementing", "query": "SELECT * FROM a", "topic.prefix": "query"},
+        }
+        topics = list(self.worker.connectors)
+        self.worker.connectors["rows"] = {
+            **target.jdbc("Sink"),
+            "topics": ",".join(topics),
+            "auto.create": True,
+        }
+        for binary, count in [(os.environ["OTTLA_RELEASED"], 3), (OTTLA, 6)]:
+            self.worker.stop().command[0] = binary
+            source.sql("INSERT INTO a SELECT FROM generate_series(1, 3)")
+            self.worker.start()
+            for topic in topics:
+                self.becomes(count, lambda table: len(target.rows(table)), topic)
+                ids = target.sql(f"SELECT id FROM {topic} ORDER BY id")
+                self.assertEqual(ids, [(number + 1,) for number in range(count)])
+        lacks(self.worker.call("GET", "/connectors?expand=status").text, "warnings")
 
 
 class Tables(Readers):

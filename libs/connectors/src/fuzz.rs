@@ -9,8 +9,6 @@ pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
     #[cfg(feature = "native")]
     ("pgoutput", crate::capture::parse_any_frame),
     #[cfg(feature = "native")]
-    ("postgres_outline", |bytes| drop(crate::postgres::Outline::new(&String::from_utf8_lossy(bytes)))),
-    #[cfg(feature = "native")]
     ("postgres_value", |bytes| crate::capture::parse_any_value(&String::from_utf8_lossy(bytes))),
 ];
 
@@ -28,7 +26,6 @@ mod tests {
         br#"[1:2]={"[1,2]",NULL,"a\"b"}"#,
         br#""a"=>"1", "b"=>NULL"#,
         b"(-1.50e3,2)",
-        br#"WITH x AS (TABLE a."b""c") SELECT E'\'', $q$;$q$ /* /* */ */ FROM ONLY x, y -- z"#,
     ];
 
     #[test]

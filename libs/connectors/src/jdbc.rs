@@ -51,7 +51,7 @@ fn definition() -> ConfigDef {
         ConfigKey::boolean("ottla.logical.types")
             .default(true)
             .low()
-            .doc("With false, money is polled as text, and new columns for Debezium's times are integers."),
+            .doc("With false, money and bit(1) are polled as text, and new columns for Debezium's times are integers."),
         ConfigKey::string("quote.sql.identifiers").default("always").one_of(&["always", "never"]).doc(
             "With never, names mean what they would mean without quotes: PostgreSQL takes them in lower \
              case.",

@@ -5,7 +5,6 @@
 
 mod equality;
 mod login;
-mod outline;
 mod search_path;
 mod socket;
 pub(crate) mod text;
@@ -25,8 +24,6 @@ use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Messag
 use postgres_protocol::message::frontend::{self, BindError};
 
 pub(crate) use self::equality::{EXTENSION_COLUMNS, KeyOperators};
-pub(crate) use self::outline::Outline;
-pub(crate) use self::search_path::UNSUPPORTED;
 use self::socket::Socket;
 use crate::database::{Cause, DatabaseError, Result, Server};
 
@@ -35,6 +32,8 @@ const PREPARED_MAX: usize = 512;
 /// Queued statements are sent once they have this many bytes.
 const SEND_BYTES: usize = 64 << 10;
 const NO_SUCH_STATEMENT: &str = "26000";
+/// PostgreSQL's errors for a missing function, table, column or type, and an unsupported feature.
+pub(crate) const UNSUPPORTED: [&str; 5] = ["42883", "42P01", "42703", "42704", "0A000"];
 
 /// A blocking connection to PostgreSQL, for queries or replication, in which all values are text.
 /// It must be dropped after an error with `Cause::Transient`.
@@ -47,8 +46,6 @@ pub(crate) struct Connection {
     /// Whether the operator trusts all users who can put code into the search path. If that is not
     /// said, an open schema gets one warning.
     pub(crate) trusts_search_path: Option<bool>,
-    /// A check of the search path has run, so the server has PostgreSQL's catalogues.
-    has_catalogues: bool,
     /// Counts the updates that have found no row.
     pub(crate) missed_updates: u64,
     /// The columns of the query whose rows are being read.
@@ -95,7 +92,6 @@ impl Connection {
             prepared: HashMap::new(),
             keeps_statements: true,
             trusts_search_path: None,
-            has_catalogues: false,
             missed_updates: 0,
             columns: Vec::new(),
             search_path: None,
@@ -131,7 +127,7 @@ impl Connection {
         parameters: &[&str],
     ) -> Result<Vec<[String; N]>> {
         self.start_restricted(sql, parameters.iter().copied().map(Some))?;
-        self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected_response())).collect()
+        self.rows_of_width()
     }
 
     /// Runs a query without overriding the session's PostgreSQL `search_path`, and returns the `N`
@@ -143,7 +139,7 @@ impl Connection {
         parameters: &[&str],
     ) -> Result<Vec<[String; N]>> {
         self.start_with_texts(sql, parameters)?;
-        self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected_response())).collect()
+        self.rows_of_width()
     }
 
     /// Runs a query that returns a single value.
@@ -159,6 +155,11 @@ impl Connection {
     /// Returns the server's version as a number, such as 150004.
     pub(crate) fn version(&mut self) -> Result<u32> {
         self.command("SHOW server_version_num")?.concat().concat().parse().map_err(|_| unexpected_response())
+    }
+
+    /// Reads the remaining rows of the current query, which must have `N` columns.
+    fn rows_of_width<const N: usize>(&mut self) -> Result<Vec<[String; N]>> {
+        self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected_response())).collect()
     }
 
     /// Reads the remaining rows of the current query, with nulls as empty strings.
@@ -193,9 +194,19 @@ impl Connection {
         sql: &str,
         parameters: impl IntoIterator<Item = Option<&'a str>>,
     ) -> Result<()> {
-        let Some(session_path) = &self.search_path else {
-            return self.start_query(sql, parameters, write_text);
-        };
+        match self.search_path.clone() {
+            Some(session_path) => self.start_in_catalogue(&session_path, sql, parameters),
+            None => self.start_query(sql, parameters, write_text),
+        }
+    }
+
+    /// Starts a query with only `pg_catalog` in the search path, and then restores `session_path`.
+    fn start_in_catalogue<'a>(
+        &mut self,
+        session_path: &str,
+        sql: &str,
+        parameters: impl IntoIterator<Item = Option<&'a str>>,
+    ) -> Result<()> {
         // `SET LOCAL` would log a warning outside a transaction block.
         let set_path = |path: &str| {
             format!(

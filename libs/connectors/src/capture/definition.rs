@@ -129,7 +129,7 @@ fn connection_keys() -> [ConfigKey; 12] {
         flag(
             "database.trust.search.path",
             true,
-            "Whether SQL from settings runs even if other users can put code into its search path. Unset, it warns.",
+            "With false, SQL from settings is refused if other users can put code into the search path. Only true silences the warning.",
         )
         .low(),
     ]

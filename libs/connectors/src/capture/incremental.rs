@@ -17,8 +17,8 @@ use super::settings::Settings;
 use super::signals::{Data, Signal};
 use super::table::Table;
 use super::{catalogue, key_order};
-use crate::database::{POLL_BYTES_MAX, Patterns};
-use crate::postgres::{Connection, EXTENSION_COLUMNS, Row};
+use crate::database::{Cause, POLL_BYTES_MAX, Patterns};
+use crate::postgres::{Connection, Row};
 
 /// The field of the offset that has the [`Progress`] as JSON.
 pub(super) const OFFSET_FIELD: &str = "ottla_incremental_snapshot_v1";
@@ -314,8 +314,14 @@ impl Scan {
             if is_needed(&column.name) { escape_identifier(&column.name) } else { "NULL".to_owned() }
         });
         let rows_max = settings.config.int("incremental.snapshot.chunk.size") as usize;
-        if has_row_filter || !self.filter.is_empty() {
-            self.narrow_search_path(&captured, connection)?;
+        if !self.filter.is_empty() {
+            connection.refuse_open_schemas().map_err(|error| match error.cause {
+                Cause::Transient => error.into(),
+                _ => Error::new(ErrorKind::Setting, error),
+            })?;
+        } else if has_row_filter {
+            // The next catalogue query restores the session's search path.
+            connection.command("SET LOCAL search_path = pg_catalog")?;
         }
         connection.start_with_texts(
             &format!(
@@ -331,34 +337,6 @@ impl Scan {
             return Err(no_key());
         }
         Ok(Chunk { due_lsn: catalogue::log_end(connection)?, ..chunk })
-    }
-
-    /// Protects the snapshot's next query from untrusted users' functions and operators, by
-    /// removing the schemas that could hold them from PostgreSQL's `search_path`. Fails if that
-    /// could change the meaning of the snapshot's row filter. For example, a `citext` column would
-    /// be compared as `text` without its own operators.
-    fn narrow_search_path(
-        &self,
-        table: &catalogue::CapturedTable,
-        connection: &mut Connection,
-    ) -> Result<()> {
-        let extended = connection.rows::<3>(EXTENSION_COLUMNS, &[&self.oid.to_string()])?;
-        let hidden = connection.hide_untrusted_schemas(&table.schema, &table.name, &self.filter)?;
-        let filter = self.filter.to_lowercase();
-        let words = Vec::from_iter(filter.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
-        for [column, schema, _] in extended {
-            let is_named = words.contains(&column.to_lowercase().as_str())
-                || self.filter.contains(&escape_identifier(&column));
-            if is_named && hidden.contains(&schema) && !words.contains(&"operator") {
-                let message = format!(
-                    "The operators of {column} are in the schema {schema}, which filters do not search since \
-                     it is open to other users. Name them as in OPERATOR({schema}.=), or set \
-                     database.trust.search.path=true if those users are trusted."
-                );
-                return Err(Error::new(ErrorKind::Setting, message));
-            }
-        }
-        Ok(())
     }
 }
 

@@ -25,8 +25,9 @@ pub(super) fn connect(settings: &Settings) -> Result<Connection> {
     // A table with row-level security then fails, instead of giving some of its rows.
     connection.command("SET row_security = off")?;
     if let Some(statements) = settings.config.optional("database.initial.statements") {
+        connection.refuse_open_schemas()?;
         // Debezium splits at semicolons, so one that belongs to a statement is doubled.
-        connection.run_configured(&statements.replace(";;", ";"))?;
+        connection.command(&statements.replace(";;", ";"))?;
     }
     connection.restrict_search_path()?;
     Ok(connection)

@@ -181,7 +181,7 @@ impl Scan {
             ),
         };
         if is_overridden {
-            connection.refuse_overloads(&sql)?;
+            connection.refuse_open_schemas()?;
         }
         // The next catalogue query restores the session's search path.
         let narrow_search_path = |connection: &mut Connection| match has_row_filter && !is_overridden {

@@ -51,6 +51,7 @@ pub(super) struct CaptureTask {
     check_due: Instant,
     /// The stream was closed during a pause.
     was_paused: bool,
+    has_connected: bool,
     /// The LSN of the last offset that the worker has saved.
     saved: u64,
     owes_snapshot: bool,
@@ -106,6 +107,7 @@ impl CaptureTask {
             copies,
             check_due: Instant::now(),
             was_paused: false,
+            has_connected: false,
             settings,
 
             position,
@@ -124,6 +126,14 @@ impl CaptureTask {
     /// snapshot and the replication stream, each only if needed.
     fn connect(&mut self) -> Result<Session> {
         let mut sql = slot::connect(&self.settings)?;
+        if self.settings.config.optional("heartbeat.action.query").is_some() {
+            sql.refuse_open_schemas()
+                .map_err(|error| Error::from(error).with_key("heartbeat.action.query"))?;
+        }
+        // Exact copies search only `pg_catalog`.
+        if !mem::replace(&mut self.has_connected, true) && self.copies.is_none() {
+            sql.warn_of_open_schemas()?;
+        }
         if !self.settings.streams() {
             let snapshot =
                 self.owes_snapshot.then(|| Snapshot::begin(&mut sql, None, &self.settings)).transpose()?;
@@ -339,7 +349,7 @@ impl CaptureTask {
             if let Some(sql) = self.settings.config.optional("heartbeat.action.query") {
                 session
                     .sql
-                    .run_configured(sql)
+                    .command(sql)
                     .map_err(|error| Error::from(error).with_key("heartbeat.action.query"))?;
             }
             self.events.heartbeat();

@@ -15,14 +15,17 @@ pub(super) trait Driver: Send {
     /// before the database has answered. An error is then reported by the next call of `run`.
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
-    /// Fails if the user's SQL could run a function or operator overload that another database user
-    /// has defined or may define. Only PostgreSQL has this risk, so the default implementation
-    /// accepts everything.
-    fn refuse_overloads(&mut self, _sql: &str) -> Result<()> {
+    /// Logs a warning if other users can put code into the search path, which only PostgreSQL has.
+    fn warn_of_open_schemas(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// Fails if a write to the quoted table could run such an overload, as through a trigger.
+    /// Fails if other users can put code into the search path, and `trustSearchPath` is false.
+    fn refuse_open_schemas(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Fails as [`Self::refuse_open_schemas`] does, if the quoted table has a trigger.
     fn refuse_triggered_overloads(&mut self, _table: &str) -> Result<()> {
         Ok(())
     }
@@ -101,6 +104,8 @@ pub(super) struct ResultColumn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SqlType {
     Boolean,
+    /// PostgreSQL's `bit(1)`.
+    Bit,
     Int8,
     Int16,
     Int32,

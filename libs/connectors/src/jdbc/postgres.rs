@@ -53,8 +53,12 @@ impl Driver for Postgres {
         self.connection.queue(sql, parameters, write_cell)
     }
 
-    fn refuse_overloads(&mut self, sql: &str) -> Result<()> {
-        self.connection.refuse_overloads(sql)
+    fn warn_of_open_schemas(&mut self) -> Result<()> {
+        self.connection.warn_of_open_schemas()
+    }
+
+    fn refuse_open_schemas(&mut self) -> Result<()> {
+        self.connection.refuse_open_schemas()
     }
 
     fn refuse_triggered_overloads(&mut self, table: &str) -> Result<()> {
@@ -100,7 +104,7 @@ fn write_cell(cell: &Cell<'_>, out: &mut BytesMut) -> IsNull {
 fn read_cell<'a>((text, column): (Option<&'a str>, &ResultColumn)) -> Cell<'a> {
     match (text, column.kind) {
         (None, _) => Cell::Null,
-        (Some(text), SqlType::Boolean) => Cell::Integer(matches!(text, "t" | "1").into()),
+        (Some(text), SqlType::Boolean) => Cell::Integer((text == "t").into()),
         (Some(text), SqlType::Bytes) => {
             text::parse_bytea(text).map_or(Cell::Text(text.into()), |bytes| Cell::Bytes(bytes.into()))
         }
@@ -113,7 +117,7 @@ fn read_cell<'a>((text, column): (Option<&'a str>, &ResultColumn)) -> Cell<'a> {
 fn result_column(column: &Column, money_digits: i32) -> ResultColumn {
     let kind = match column.type_oid {
         oid::BOOL => SqlType::Boolean,
-        oid::BIT if column.modifier == 1 => SqlType::Boolean,
+        oid::BIT if column.modifier == 1 => SqlType::Bit,
         oid::INT2 => SqlType::Int16,
         oid::INT4 => SqlType::Int32,
         oid::INT8 | oid::OID => SqlType::Int64,

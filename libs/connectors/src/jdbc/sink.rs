@@ -153,8 +153,10 @@ impl Connector for JdbcSink {
         if config.boolean(EXACT) {
             return ExactWriter::start(database, config.string(ID_KEY), context).map(Task::sink);
         }
+        let mut driver = database.connect(true, context)?;
+        driver.warn_of_open_schemas()?;
         Ok(Task::sink(Writer {
-            driver: Some(database.connect(true, context)?),
+            driver: Some(driver),
             tables: Tables::new(database, settings, context.clone()),
             topics: BTreeSet::new(),
             rows_max: (config.int("batch.size") as usize).clamp(1, STATEMENT_ROWS_MAX),
@@ -270,8 +272,7 @@ impl Writer {
             driver.run(FIX_ZONE)?;
         }
         driver.run("BEGIN")?;
-        let sent = refuse_overloads(&mut *driver, &rows).and_then(|()| self.send(&mut *driver, &rows));
-        match sent.and_then(|()| self.commit(&mut *driver, &rows)) {
+        match self.send(&mut *driver, &rows).and_then(|()| self.commit(&mut *driver, &rows)) {
             Ok(()) => refusals.missed += driver.take_missed_updates(),
             Err(error) if error.cause == Cause::Transient => return Err(error.into()),
             Err(_) => {
@@ -295,7 +296,6 @@ impl Writer {
         {
             return Err(DatabaseError::new(Cause::Other, "a table was altered"));
         }
-        refuse_overloads(driver, rows)?;
         driver.run("COMMIT")
     }
 
@@ -328,11 +328,9 @@ impl Writer {
         if self.tables.database().dialect == Dialect::Postgres {
             driver.run("SET CONSTRAINTS ALL IMMEDIATE")?;
         }
-        refuse_overloads(driver, &rows)?;
         for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
             self.bisect(driver, rows, &mut refusals)?;
         }
-        refuse_overloads(driver, &rows)?;
         driver.run(if refusals.is_fatal() { "ROLLBACK" } else { "COMMIT" })?;
         Ok(refusals)
     }
@@ -459,17 +457,4 @@ impl Writer {
         };
         rows.iter().take(count_max).take_while(fits).count().max(1)
     }
-}
-
-/// Fails if writing `rows` could run another user's code. It is called before the writes, and again
-/// before their commit, since they may have waited for a transaction that created a trigger.
-fn refuse_overloads(driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
-    let mut checked = Vec::new();
-    for Row { layout, .. } in rows {
-        if !checked.contains(&&layout.table) {
-            driver.refuse_triggered_overloads(&layout.dialect.table(&layout.table))?;
-            checked.push(&layout.table);
-        }
-    }
-    Ok(())
 }

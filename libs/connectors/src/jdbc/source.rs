@@ -91,6 +91,7 @@ impl Connector for JdbcSource {
         settings.is_exactly_once = support.is_some_and(|text| text.trim().eq_ignore_ascii_case("enabled"));
         let settings = Arc::new(settings);
         let mut driver = connect(&settings, context)?;
+        driver.warn_of_open_schemas()?;
         let tables = match (config.optional("query"), config.originals().get(TABLES)) {
             (Some(_), _) => vec![None],
             (None, Some(share)) => {
@@ -232,9 +233,12 @@ fn output_config_keys() -> [ConfigKey; 5] {
 }
 
 /// Connects to the source database. For PostgreSQL and MySQL, also sets the configured transaction
-/// isolation level, if any.
+/// isolation level, if any. Fails if `trustSearchPath=false` forbids the configured SQL.
 fn connect(settings: &Settings, context: &Context) -> Result<Box<dyn Driver>> {
     let mut driver = settings.database.connect(false, context)?;
+    if settings.has_configured_sql() {
+        driver.refuse_open_schemas()?;
+    }
     match (settings.database.dialect, &settings.isolation) {
         (Dialect::Postgres, Some(level)) => {
             driver.run(&format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}"))?;

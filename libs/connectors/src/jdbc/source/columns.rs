@@ -78,7 +78,7 @@ impl Mapping {
     pub(super) fn mapped_type(&self, kind: SqlType) -> SqlType {
         let size = match kind {
             SqlType::Numeric(size) => size,
-            SqlType::Money(_) if !self.has_logical_types => return SqlType::Text,
+            SqlType::Money(_) | SqlType::Bit if !self.has_logical_types => return SqlType::Text,
             _ => return kind,
         };
         let (precision, scale) = size.unwrap_or((i32::MAX, UNKNOWN_SCALE));
@@ -99,7 +99,7 @@ impl Mapping {
     /// Returns the Connect schema for a column of this SQL type.
     pub(super) fn schema(&self, kind: SqlType) -> Schema {
         match (kind, self.timestamp) {
-            (SqlType::Boolean, _) => Schema::boolean(),
+            (SqlType::Boolean | SqlType::Bit, _) => Schema::boolean(),
             (SqlType::Int8, _) => Schema::int8(),
             (SqlType::Int16, _) => Schema::int16(),
             (SqlType::Int32, _) => Schema::int32(),
@@ -127,7 +127,7 @@ impl Mapping {
         };
         Some(match (kind, cell) {
             (_, Cell::Null) => Value::Null,
-            (SqlType::Boolean, _) => {
+            (SqlType::Boolean | SqlType::Bit, _) => {
                 cell.integer().map(|number| number != 0).or_else(|| cell.text()?.parse().ok())?.into()
             }
             (SqlType::Int8, _) => Value::Int8(cell.integer()?.try_into().ok()?),

@@ -1,8 +1,8 @@
 //! One table or query of a source: its statement, its records and its offset.
 
 mod ceiling;
+mod changes;
 mod recount;
-mod reuse;
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -15,7 +15,6 @@ use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use self::ceiling::{Ceiling, ReadLimit};
 use self::recount::Recount;
-use self::reuse::Reuse;
 use super::columns::{self, Mapping};
 use super::tables::current_database;
 use crate::calendar::{SECOND, offset_at};
@@ -95,6 +94,11 @@ impl Settings {
             is_exactly_once: false,
             database,
         })
+    }
+
+    /// Tells whether the polls contain SQL from the user.
+    pub(super) fn has_configured_sql(&self) -> bool {
+        !self.query.is_empty() || !self.suffix.is_empty()
     }
 }
 
@@ -186,9 +190,8 @@ pub(super) struct Reader {
     has_advanced: bool,
     ceiling: Ceiling,
     recount: Recount,
-    reuse: Reuse,
-    /// The status warns of late rows.
-    may_miss_rows: bool,
+    /// The rows that the table had at the first start are read, so further ones are changes.
+    has_first_rows: bool,
     context: Context,
 }
 
@@ -235,8 +238,7 @@ impl Reader {
             has_advanced: false,
             ceiling: Ceiling::default(),
             recount: Recount::new(floor, position),
-            reuse: Reuse::new(position.incrementing),
-            may_miss_rows: false,
+            has_first_rows: !offset.is_empty(),
             context: context.clone(),
         })
     }
@@ -263,14 +265,6 @@ impl Reader {
         let described =
             self.table.as_ref().map(|table| driver.columns(settings.database.dialect, table)).transpose()?;
         let order = OrderBy::new(settings, self.table.as_ref().zip(described.as_deref()))?;
-        if !settings.query.is_empty() || !settings.suffix.is_empty() {
-            let whole = self.table.as_ref().map(|table| format!("TABLE {}", Dialect::Postgres.table(table)));
-            driver.refuse_overloads(&format!(
-                "{}\n{}",
-                whole.as_ref().unwrap_or(&settings.query),
-                settings.suffix
-            ))?;
-        }
         let start = self.position;
         let source = self.table.as_ref().map_or("the query".to_owned(), |table| format!("the table {table}"));
         let name_source = |mut error: Error| {
@@ -284,9 +278,6 @@ impl Reader {
         });
         self.context.warn(&format!("open transaction of {}", self.topic), warning);
         let described = described.unwrap_or_default();
-        if settings.has_timestamp {
-            self.warn_of_late_rows(settings);
-        }
         let send = |reader: &mut Self,
                     driver: &mut dyn Driver,
                     sql: &str,
@@ -322,7 +313,7 @@ impl Reader {
         let (sql, parameters) = match readable {
             ReadLimit::Nothing => {
                 self.has_advanced = false;
-                self.warn_of_reuse(&rows, &described, driver).map_err(name_source)?;
+                self.has_first_rows |= ceiling.recheck_delay().is_none();
                 self.ceiling = ceiling;
                 return Ok(());
             }
@@ -330,8 +321,11 @@ impl Reader {
             ReadLimit::All => rows.statement(None, driver)?,
         };
         send(self, driver, &sql, &parameters, false)?;
-        self.warn_of_reuse(&rows, &described, driver).map_err(name_source)?;
+        if self.position != start && self.has_first_rows {
+            self.recount.note_change();
+        }
         self.has_advanced = self.position != start && !settings.suffix.is_empty();
+        self.has_first_rows |= !self.has_advanced;
         ceiling.finish_query(self.has_advanced.then_some(self.position));
         self.ceiling = ceiling;
         Ok(())
@@ -369,28 +363,7 @@ impl Reader {
                         If they are wanted, set the offset back.";
             warn("unread rows", Some(text));
         }
-        if self.position.incrementing.is_some_and(|number| number > findings.rows) {
-            self.warn_of_late_rows(rows.settings);
-        }
         Ok(findings.missed)
-    }
-
-    /// Warns in the task's status, once, that a row may appear behind the position.
-    fn warn_of_late_rows(&mut self, settings: &Settings) {
-        if mem::replace(&mut self.may_miss_rows, true) {
-            return;
-        }
-        let cause = match (settings.has_timestamp, settings.delay_ms) {
-            (true, 0) => "timestamp.delay.interval.ms is 0, and a writer may commit an earlier timestamp",
-            (true, _) => "A writer may commit a timestamp that is older than the delay",
-            (false, _) => "The incrementing column has gaps, which a writer may fill",
-        };
-        let topic = &self.topic;
-        let text = format!(
-            "{topic} may miss a row that is committed after a later one was read. {cause}. Recounts find \
-             most such rows, but none from before the task's start. Change capture misses none."
-        );
-        self.context.warn(&format!("late commits of {topic}"), text);
     }
 }
 
@@ -399,6 +372,8 @@ impl Reader {
 struct NewRows<'a> {
     settings: &'a Settings,
     order: &'a OrderBy,
+    /// None for a query.
+    table: Option<TableId>,
     /// The quoted table, or the query in parentheses.
     from: String,
     after: Position,
@@ -421,12 +396,12 @@ impl<'a> NewRows<'a> {
         };
         let time = settings.has_timestamp.then(|| now(&settings.database, driver)).transpose()?;
         let end = time.map(|micros| micros.saturating_sub(settings.delay_ms.saturating_mul(1000)));
-        Ok(Self { settings, order, from, after: reader.position, end })
+        Ok(Self { settings, order, table: reader.table.clone(), from, after: reader.position, end })
     }
 
     /// Returns the query for all rows after the earlier position `after`.
     fn rewound(&self, after: Position) -> Self {
-        Self { settings: self.settings, order: self.order, from: self.from.clone(), after, end: None }
+        Self { table: self.table.clone(), from: self.from.clone(), after, end: None, ..*self }
     }
 
     /// Builds the `WHERE` conditions and parameters that select the rows not yet read. `ceiling` is
@@ -667,13 +642,6 @@ impl Scan<'_> {
             // A restart reads only later timestamps, so one counts once all its rows are read.
             self.send_batch(if position == self.last { self.reader.position } else { self.last })?;
         }
-        let next = self.last.incrementing.unwrap_or(0).saturating_add(1);
-        if position.incrementing.is_some_and(|number| number > next) {
-            self.reader.warn_of_late_rows(self.settings);
-        }
-        if let (false, None, Some(number)) = (self.is_behind, position.timestamp, position.incrementing) {
-            self.reader.reuse.add_read(number, cells);
-        }
         self.positions.push(position);
         self.last = position;
         if self.shape.is_none() {
@@ -709,12 +677,12 @@ impl Scan<'_> {
         ))
     }
 
-    /// Converts a result row to a record value, a struct of `schema`. Warns if a cell loses
+    /// Converts a result row to a record value, a struct of `schema`. Counts the cells that lose
     /// precision, and fails if one does not fit its field's type.
     fn value(&self, schema: &Schema, kinds: &[SqlType], cells: &[Cell<'_>]) -> Result<SchemaAndValue> {
         let values = schema.fields().iter().zip(kinds).zip(cells).map(|((field, kind), cell)| {
             if self.settings.mapping.loses_precision(*kind, cell) {
-                self.warn_of_truncation(field.name(), *kind);
+                self.reader.context.count("rounded_values", 1);
             }
             self.settings.mapping.value(*kind, cell).ok_or_else(|| {
                 let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
@@ -723,18 +691,6 @@ impl Scan<'_> {
             })
         });
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
-    }
-
-    /// Warns that the time values of `column` are truncated to milliseconds, and counts this in the
-    /// `rounded_values` metric.
-    fn warn_of_truncation(&self, column: &str, kind: SqlType) {
-        let advice = match kind {
-            SqlType::Timestamp => "timestamp.granularity=micros_long keeps all digits",
-            _ => "A query can cast it to text",
-        };
-        let name = format!("{column} in {}", self.reader.topic);
-        self.reader.context.count("rounded_values", 1);
-        self.reader.context.warn(&name, format!("Values of {name} are cut to milliseconds. {advice}."));
     }
 
     /// Sends the buffered records to the task as one batch, and advances the source offset to

@@ -31,10 +31,10 @@ const LISTS_LOCKS: &str = "SELECT 1 FROM pg_catalog.pg_locks l
     WHERE l.pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
     AND NOT pg_catalog.pg_is_in_recovery() LIMIT 1";
 /// Keeps other users' overloads out of the two queries below.
-const RESTRICT_PATH: &str = "SET LOCAL search_path = pg_catalog";
+pub(super) const RESTRICT_PATH: &str = "SET LOCAL search_path = pg_catalog";
 /// The tables that this transaction has read, with their parents and sequences. Indexes are left
 /// out, because `VACUUM` locks them as a writer does.
-const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
+pub(super) const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
         SELECT relation FROM pg_locks
         WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock' AND relation >= 16384
         UNION SELECT inhparent FROM pg_inherits JOIN tables ON inhrelid = id),

@@ -2,8 +2,8 @@
 //!
 //! The rows that were sent are tallied by position, and neighbouring old positions are merged into
 //! ranges to bound the memory. A pass tallies the database's rows again, in steps between polls. A
-//! range that has gained a row is read again. Removed rows can hide fewer new ones in their range,
-//! and the tallies end with the task, so the reader's standing warning is still needed.
+//! range that has gained a row is read again. A pass begins only after the table has changed.
+//! Removed rows can hide fewer new ones in their range, and the tallies end with the task.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use ottla_connect_api::{Error, Result};
 
 use super::ceiling::query_positions;
+use super::changes::Changes;
 use super::{NewRows, Position};
 use crate::jdbc::driver::Driver;
 
@@ -36,6 +37,9 @@ pub(super) struct Recount {
     /// The running pass has reached the first position, and ends at the second.
     pass: Option<(Position, Position)>,
     due: Instant,
+    changes: Changes,
+    /// The table may have changed since the last pass began.
+    needs_pass: bool,
     /// The rows that the last pass has asked to read again, and those that were then sent.
     reread: (Tally, Tally),
     mismatches: u32,
@@ -50,8 +54,6 @@ pub(super) struct Findings {
     pub(super) has_repeats: bool,
     /// Rows have appeared that must not be read, since that could repeat others.
     pub(super) has_unreadable: bool,
-    /// The number of all rows up to the reader's position.
-    pub(super) rows: i64,
 }
 
 impl Recount {
@@ -63,6 +65,8 @@ impl Recount {
             ranges: Vec::new(),
             pass: None,
             due: Instant::now(),
+            changes: Changes::default(),
+            needs_pass: false,
             reread: Default::default(),
             mismatches: 0,
         }
@@ -77,6 +81,12 @@ impl Recount {
         let range = self.range_at(position);
         range.sent.include(tally);
         range.found.include(tally);
+    }
+
+    /// Asks for another pass, since a poll has found new rows. Not every database shows a change in
+    /// another way.
+    pub(super) fn note_change(&mut self) {
+        self.needs_pass = true;
     }
 
     /// Recounts the rows before the new `rows`, for this reader's share of the time among the
@@ -95,12 +105,16 @@ impl Recount {
             *self = Self::new(self.floor, rows.after);
             return Ok(None);
         }
+        if !self.is_due(rows, driver)? {
+            return Ok(None);
+        }
         while self.due <= Instant::now() && rows.after > self.floor {
             let began = Instant::now();
             let stepped = self.step(rows, driver);
             self.due += began.elapsed() * TIME_PARTS * readers;
             if let Err(error) = stepped {
                 self.due = self.due.max(began + FAILURE_PAUSE);
+                self.needs_pass = true;
                 return Err(Error::retriable(error.message));
             }
             if self.pass.is_none() {
@@ -111,9 +125,27 @@ impl Recount {
         Ok(None)
     }
 
+    /// Tells whether a pass should begin or go on now.
+    fn is_due(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<bool> {
+        let now = Instant::now();
+        if now < self.due {
+            return Ok(false);
+        }
+        if self.pass.is_some() {
+            return Ok(true);
+        }
+
+        self.needs_pass |= self.changes.has_changed(rows, driver)?;
+        if !self.needs_pass {
+            self.due = now + PASS_PAUSE;
+        }
+        Ok(self.needs_pass)
+    }
+
     /// Tallies the next positions in the database, and begins a pass if none is running.
     fn step(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<()> {
         if self.pass.is_none() {
+            self.needs_pass = false;
             self.earlier.1 = Tally::default();
             self.ranges.iter_mut().for_each(|range| range.found = Tally::default());
         }
@@ -143,7 +175,7 @@ impl Recount {
         let may_reread = !is_exactly_once && self.mismatches < MISMATCHES_MAX;
         let earlier = self.earlier.1;
         let has_unreadable = self.earlier.0.replace(earlier).is_some_and(|known| earlier.has_gained(known));
-        let mut findings = Findings { has_unreadable, rows: earlier.rows, ..Findings::default() };
+        let mut findings = Findings { has_unreadable, ..Findings::default() };
         let mut after = self.start;
         for range in &mut self.ranges {
             let has_gained = range.found.has_gained(range.sent);
@@ -157,10 +189,10 @@ impl Recount {
                 findings.has_unreadable |= has_gained;
                 range.sent = range.found;
             }
-            findings.rows += range.found.rows;
             after = range.last;
         }
         self.ranges.retain(|range| range.found.rows > 0);
+        self.needs_pass |= !findings.missed.is_empty();
         findings
     }
 
