@@ -103,11 +103,13 @@ impl Schema {
 
     /// Returns the schema in Avro's JSON, as a record that is named after `topic`.
     pub(crate) fn to_json(&self, topic: &str) -> String {
-        let field = |(name, kind): &(String, Type)| json!({"name": name, "type": ["null", kind.to_json()], "default": null});
+        let mut fields = Vec::new();
+        for (name, kind) in &self.0 {
+            fields.push(json!({"name": name, "type": ["null", kind.to_json()], "default": null}));
+        }
         // A topic may be named as one of Avro's types is.
         let name = field_name(topic) + "_value";
-        json!({"type": "record", "name": name, "fields": Vec::from_iter(self.0.iter().map(field))})
-            .to_string()
+        json!({"type": "record", "name": name, "fields": fields}).to_string()
     }
 }
 

@@ -129,7 +129,8 @@ fn connection_keys() -> [ConfigKey; 12] {
         flag(
             "database.trust.search.path",
             true,
-            "With false, SQL from settings is refused if other users can put code into the search path. Only true silences the warning.",
+            "With false, SQL from settings is refused if other users can put code into the search path. \
+             Only true silences the warning.",
         )
         .low(),
     ]

@@ -384,8 +384,8 @@ fn shares_column(column: &Column, all: &[Column], existing: &[TableColumn]) -> b
 
 /// Guards writes to `table` against running code that another PostgreSQL user has planted as a
 /// function or operator overload. Annotates the `columns` that have extension types with the
-/// extension's schema, so that statements can name operators unambiguously. Fails if the table has a
-/// trigger that `trustSearchPath=false` forbids.
+/// extension's schema, so that statements can name operators unambiguously. Fails if the table has
+/// a trigger that `trustSearchPath=false` forbids.
 fn rule_out_overloads(
     driver: &mut dyn Driver,
     table: &TableId,
