@@ -24,7 +24,10 @@ pub fn copies(given: &Given) -> Outcome {
 }
 
 pub fn capture(given: &Given) -> Outcome {
-    run(unittest("env", "capture capture_source capture_migrations capture_generated current_rows")?, given.limit)
+    run(
+        unittest("env", "capture capture_source capture_migrations capture_generated current_rows")?,
+        given.limit,
+    )
 }
 
 /// Ten minutes of migrations, after which DuckDB reads the lake, and an upgrade from the last

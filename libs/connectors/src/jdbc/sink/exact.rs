@@ -274,7 +274,6 @@ impl CopyState {
                     self.copied_columns.clear();
                 }
                 table.end_copy(&gathered, &self.copied_columns, driver)?;
-                driver.refuse_triggered_overloads(&table.quoted())?;
                 self.table_oid = Some(existing.oid);
                 self.copied_columns.clone_from(&table.columns);
                 (self.is_copying, self.is_owned) = (false, true);
@@ -293,13 +292,7 @@ impl CopyState {
                 self.problem =
                     Some("The capture cannot copy the table; its connector's status says why.".into());
             }
-            (None, _, Some(_)) if self.problem.is_none() => {
-                self.apply_changes(events, gathered, driver)?;
-                // The writes may have waited for a new trigger, whose function can set a path.
-                if let Some(table) = self.table.as_ref().filter(|_| !self.is_copying) {
-                    driver.refuse_triggered_overloads(&table.quoted())?;
-                }
-            }
+            (None, _, Some(_)) if self.problem.is_none() => self.apply_changes(events, gathered, driver)?,
             _ => {}
         }
         Ok(())

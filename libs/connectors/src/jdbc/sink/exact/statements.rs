@@ -125,7 +125,6 @@ impl Table {
     /// Looks the table up in the target database. Fails if it does not exist, or cannot be kept
     /// identical to its source table, as `ottla.exact.copies` requires.
     pub(super) fn find_writable(&self, driver: &mut dyn Driver) -> Result<ExistingTable> {
-        driver.refuse_triggered_overloads(&self.quoted())?;
         match self.find(driver)? {
             None => Err(self.table_error("does not exist")),
             Some(ExistingTable { obstacle: Some(obstacle), .. }) => Err(self.table_error(&obstacle)),
