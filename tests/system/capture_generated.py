@@ -216,7 +216,7 @@ class Migrated(Captured):
         Event().wait(migrator.draw.random() * 2)
         if fault == "cut":
             sessions = "FROM pg_stat_activity WHERE application_name = 'Ottla Connect'"
-            migrator.source.sql(f"SELECT pg_terminate_backend(pid) {sessions}")
+            Database(self.server.port, "postgres").sql(f"SELECT pg_terminate_backend(pid) {sessions}")
             return
         part = self.worker if fault.endswith("worker") else self.lake
         part.stop(signal.SIGKILL if fault.startswith("kill") else signal.SIGTERM)

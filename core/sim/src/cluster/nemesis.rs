@@ -270,6 +270,12 @@ impl Scenario {
             !may_end && self.is_registered(*member) && !self.has_damage(*member)
         };
         self.registrations().all(|partition| {
+            // A move may end at any moment, and leave this node with the only replica.
+            let mut staying =
+                partition.replicas.iter().filter(|node| !partition.removing_replicas.contains(node));
+            if loses_records && partition.is_reassigning() && staying.all(|node| *node == id) {
+                return false;
+            }
             let mut members = partition.isr.iter().chain(&partition.elr).filter(|member| **member != id);
             if loses_records && partition.isr.iter().chain(&partition.elr).any(|member| *member == id) {
                 return members.clone().count() > 0 && members.all(is_whole);
