@@ -1,14 +1,16 @@
-"""SQL beside its peers on one broker: a grouped count and sum beside DuckDB, and Nexmark beside Flink."""
+"""SQL on one broker: a chain of filters, a grouped count and sum beside DuckDB, and Nexmark beside Flink."""
 
 import argparse
 import collections
 import contextlib
 import decimal
+import itertools
 import json
 import math
 import os
 import random
 import socket
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -17,9 +19,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
 from harness import Folder, Node, address, folder, until, voters
 
 LOOKS_MAX = 20
+DELAY_SECONDS = 20
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
 duckdb.execute("SET enable_progress_bar = false")
@@ -278,6 +282,46 @@ class Site:
                     return cost
         raise AssertionError(f"{sink}: {len(rows)} rows differ from Flink's {len(expected)}")
 
+    def delays_ms(self, name: str, rate: int) -> list[float]:
+        """Sends keyed records to the topic `name`, and returns the time until each is in `name`_c."""
+        consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": name, "fetch.wait.max.ms": 100})
+        consumer.assign([TopicPartition(f"{name}_c", partition, OFFSET_END) for partition in range(3)])
+        consumer.poll(2)
+        settings = {"partitioner": "murmur2_random", "linger.ms": 0}
+        producer = Producer({"bootstrap.servers": self.bootstrap, **settings})
+        delays: list[float] = []
+        sent, began = 0, time.monotonic()
+        while len(delays) < rate * DELAY_SECONDS:
+            while sent < rate * min(DELAY_SECONDS, time.monotonic() - began):
+                producer.produce(name, json.dumps({"n": time.monotonic_ns()}), f"k{sent % 99}")
+                sent += 1
+            for row in consumer.consume(1_000, 0.001):
+                delays.append((time.monotonic_ns() - json.loads(row.value())["N"]) / 1e6)
+            assert time.monotonic() - began < 10 * DELAY_SECONDS, "rows are missing"
+        consumer.close()
+        return delays
+
+    def three_filters(self) -> None:
+        """Compares the delay of a chain with that of the same chain without ordered sinks."""
+        url = f"http://{(listener := address())}"
+        keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", "ksql.service.id=filters"]
+        keys.append(f"ksql.streams.state.dir={self.place.path}/state")
+        command = [self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)]
+        with serving(self.place, command, listener):
+            for name, script in ("usual", ""), ("unordered", "SET 'ottla.sql.sink.ordered'='false';"):
+                source = f"WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', PARTITIONS=3)"
+                script += f"CREATE STREAM {name} (k STRING KEY, n BIGINT) {source};"
+                for before, step in itertools.pairwise([name, f"{name}_a", f"{name}_b", f"{name}_c"]):
+                    select = f"SELECT * FROM {before} WHERE n >= 0"
+                    script += f"CREATE STREAM {step} WITH (KAFKA_TOPIC='{step}') AS {select};"
+                measure([self.binary, "ksql", url, "--execute", script])
+            print("three filters, p50 in ms    usual   unordered   ratio")
+            for rate in (1, 1_000):
+                usual, plain = (
+                    statistics.median(self.delays_ms(name, rate)) for name in ("usual", "unordered")
+                )
+                print(f"{rate:>10} records/s {usual:12.1f} {plain:11.1f} {usual / plain:7.2f}")
+
     def nexmark(self, count: int, names: list[str]) -> None:
         lines: dict[str, list[str]] = collections.defaultdict(list)
         for topic, line in events(count):
@@ -326,6 +370,7 @@ def main() -> None:
             "group.streams.initial.rebalance.delay.ms=0",
         ).format()
         site = Site(node.binary, place, node.start().ready().broker)
+        site.three_filters()
         if given.megabytes:
             site.grouped_count_and_sum(given.megabytes)
         if given.events:

@@ -142,7 +142,10 @@ impl Writer {
                     Ok(_) if !std::mem::replace(&mut has_read, true) && self.current_partition_count(&id).await?.is_none() => {
                         return Ok(StopReason::TopicChanged);
                     }
-                    Ok(records) => run.tables.write(&records).await?,
+                    Ok(records) => {
+                        run.note_compaction();
+                        run.tables.write(&records).await?
+                    }
                     Err(error) => Err(error.into()),
                 },
                 () = sleep_until(wake_at) => Ok(()),
@@ -364,12 +367,23 @@ impl Writer {
 }
 
 impl Run<'_> {
+    /// Tells the tables if compaction has removed records from what was fetched. A gap between
+    /// offsets does not show that, since a transaction's marker leaves one too.
+    fn note_compaction(&mut self) {
+        for partition in &self.partitions {
+            if self.consumer.take_compacted(partition) {
+                self.tables.note_compaction();
+            }
+        }
+    }
+
     /// Advances the table's offsets to the consumer's positions, past offsets without records such
     /// as transaction markers. Every polled record has to be written already.
     async fn advance_to_positions(&mut self) -> Result {
         for (index, partition) in self.partitions.iter().enumerate() {
             self.tables.advance_to(index, self.consumer.position(partition).await?);
         }
+        self.note_compaction();
         Ok(())
     }
 }

@@ -10,7 +10,9 @@ use ottla_kafka::admin::ConfigResource;
 use ottla_sql::catalog::{Catalog, PersistentQuery, Settings};
 use ottla_sql::command::TopicFacts;
 use ottla_sql::executor::{Host, Permission, Status, Topics};
+use ottla_sql::internal::Notice;
 use ottla_sql::run::Environment;
+use ottla_streams::internal::waits;
 use serde_json::{Value as Json, json};
 
 use crate::context::{Context, environment};
@@ -43,6 +45,16 @@ impl Host for Context {
         let (group, has_failed) =
             (query.application_id(&server.config.service_id), server.persistent.has_failed(&query.id));
         Some(Status { server: server.authority.clone(), group, has_failed, errors })
+    }
+
+    fn notices(&self, query: &PersistentQuery) -> Vec<Notice> {
+        let Some(server) = self.server() else { return Vec::new() };
+        let waits = server.persistent.with_instance(&query.id, |instance| waits(&instance.streams));
+        let notice = |wait| match Notice::of(wait, &self.catalog, &server.config.service_id) {
+            Notice::Waits(reason) if self.has_logins() => Notice::Waits(redact_values(&reason)),
+            notice => notice,
+        };
+        waits.into_iter().flatten().map(notice).into_set().into_iter().collect()
     }
 
     async fn topics(&self) -> Result<Topics> {

@@ -28,8 +28,8 @@ pub struct Catalog {
     sources: BTreeMap<String, Source>,
     types: CustomTypes,
     queries: BTreeMap<String, PersistentQuery>,
-    /// The topics that a terminated or dropped query has written. They may lack versions of rows,
-    /// and a stream's records may be out of time order.
+    /// The topics that a terminated or dropped query has written. A stream's records may be out of
+    /// time order there.
     former_sinks: BTreeMap<String, SourceKind>,
     /// The number of the next command, which makes the id of its query unique.
     next_number: u64,

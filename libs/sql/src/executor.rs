@@ -52,6 +52,12 @@ pub trait Host {
     /// Returns a persistent query's status, or `None` if there is no SQL server to run the query.
     fn status(&self, query: &PersistentQuery) -> Option<Status>;
 
+    /// Returns what a persistent query is waiting for.
+    #[doc(hidden)]
+    fn notices(&self, _query: &PersistentQuery) -> Vec<crate::internal::Notice> {
+        Vec::new()
+    }
+
     /// Returns the topics that the caller may describe.
     async fn topics(&self) -> Result<Topics, Self::Error>;
 

@@ -18,6 +18,8 @@ pub mod functions;
 pub mod fuzz;
 #[doc(hidden)]
 pub mod guess;
+#[doc(hidden)]
+pub mod internal;
 mod plan;
 #[doc(hidden)]
 pub mod printer;

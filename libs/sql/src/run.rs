@@ -80,11 +80,10 @@ impl fmt::Debug for Environment {
 }
 
 impl Incident {
-    /// Tells whether the incident is a notice about the whole result, and no error of one record.
-    /// It has no variant of its own, since released programs match this enum exhaustively.
+    /// Returns false, since an incident always concerns a record. It stays for released programs.
     #[doc(hidden)]
     pub fn is_notice(&self) -> bool {
-        matches!(self, Self::Failed { message } if message.starts_with(ottla_streams::Error::MISSING_VERSIONS))
+        false
     }
 }
 

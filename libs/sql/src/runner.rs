@@ -230,7 +230,7 @@ impl<'a> TestRun<'a> {
         if query.sources.iter().any(|source| source.topic == query.sink.topic) {
             return Err(Error::not_built("A test of a query that reads the topic that it writes"));
         }
-        let mut task = local_task(query.build(&self.environment)?.topology, &query.settings, false)?;
+        let mut task = local_task(query.build(&self.environment)?.topology, &query.settings, false, 0)?;
         for record in self.log.clone() {
             task.pipe_consumed(record)
                 .map_err(|cause| Error::invalid(format!("{} has failed: {cause}.", query.id)))?;

@@ -42,7 +42,7 @@ impl ErrorKind {
 }
 
 impl Error {
-    /// The first words of the report that a joined table's history may not be whole.
+    /// No error has this text. It stays for released programs.
     #[doc(hidden)]
     pub const MISSING_VERSIONS: &str = "A joined table may lack versions of its rows";
 
@@ -75,21 +75,6 @@ impl Error {
              Set ottla.join.table.rows to as_of_event for the row of that time, or to current to accept this"
         );
         Self { is_late: true, ..Self::processing(message) }
-    }
-
-    /// Creates the report that the table in `topic` may lack row versions before `time`, which is
-    /// `i64::MAX` if that holds for all times.
-    pub(crate) fn missing_versions(topic: &str, time: i64) -> Self {
-        let events = match time {
-            i64::MAX => "any event".to_owned(),
-            _ => format!("events before the timestamp {time} (or up to an hour later, if this goes on)"),
-        };
-        ErrorKind::Cluster.because(format!(
-            "{}, so {events} may have met another row than the one valid then. Compaction, retention or \
-             a query's cache can drop versions, in {topic} or upstream. Set ottla.join.table.rows to current \
-             if the latest rows will do.",
-            Self::MISSING_VERSIONS
-        ))
     }
 
     /// Tells whether the error reports a late record: one that arrived after its window had closed,

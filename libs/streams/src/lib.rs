@@ -22,6 +22,8 @@
 mod config;
 mod dsl;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(feature = "native")]
 mod native;
 mod processor;

@@ -5,12 +5,13 @@ use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::time::Instant;
 use ottla_client::{ConsumerRecord, ProducerRecord};
 use ottla_protocol::Str;
 
 use crate::runtime::update_global;
 use crate::state::{MemoryBackend, ReadDepth, Store, Stores};
-use crate::task::Task;
+use crate::task::{FutureWindows, ObservedTime, Task};
 use crate::topology::Plan;
 use crate::{
     Error, ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, TaskMetrics, Topology,
@@ -24,6 +25,20 @@ pub struct TopologyTest {
     task: Task,
     next_offsets: BTreeMap<Str, i64>,
     unread: BTreeMap<Str, Vec<ProducerRecord>>,
+    live: LiveInput,
+    /// The next time up to which windows may close, if the input is out of order.
+    settling: Option<ObservedTime>,
+    future: FutureWindows,
+}
+
+/// How a [`TopologyTest`] treats the records of real topics, which a push query feeds it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LiveInput {
+    /// Whether a record may trail a newer one. A time then closes windows only once
+    /// `ottla.watermarks.idle.ms` have passed since it came, and all input is read.
+    pub is_out_of_order: bool,
+    /// Whether the caches are flushed only when they are full, or when all input is read.
+    pub keeps_caches: bool,
 }
 
 impl TopologyTest {
@@ -46,7 +61,14 @@ impl TopologyTest {
         };
         let mut task = Task::new(&plan, TaskId::default(), &whole, stores.map(open).collect::<Result<_>>()?);
         task.start(&whole.nodes, 0)?;
-        let mut test = Self { task, next_offsets: BTreeMap::new(), unread: BTreeMap::new() };
+        let mut test = Self {
+            task,
+            next_offsets: BTreeMap::new(),
+            unread: BTreeMap::new(),
+            live: LiveInput::default(),
+            settling: None,
+            future: FutureWindows::default(),
+        };
         test.settle()?;
         Ok(test)
     }
@@ -102,12 +124,15 @@ impl TopologyTest {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
-    /// Declares that the table in `topic` may lack versions of its rows before `time`. If an older
-    /// event is joined with it, [`Self::take_skipped`] reports that.
+    /// Does nothing. It stays for released programs.
     #[doc(hidden)]
-    pub fn note_gap(&mut self, topic: &str, time: i64) {
-        for queue in self.task.inputs.queues.iter_mut().filter(|queue| *queue.partition.0 == *topic) {
-            queue.missing_versions.gap_time = queue.missing_versions.gap_time.max(time);
+    pub fn note_gap(&mut self, _topic: &str, _time: i64) {}
+
+    /// Sets how the records of real topics are treated. Call it before the first of them.
+    pub(crate) fn follow(&mut self, input: LiveInput) {
+        self.live = input;
+        if input.is_out_of_order {
+            self.task.bounds.input_time = -1;
         }
     }
 
@@ -116,13 +141,42 @@ impl TopologyTest {
     /// time to the highest such timestamp, and closes the windows that become due.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result {
-        self.task.bounds.held_time = self.task.bounds.held_time.map(|_| self.stream_time());
-        let time = self.task.early_time();
-        if time > self.stream_time() {
+        let live = self.live;
+        self.live.keeps_caches = false;
+        let outcome = self.settle().and_then(|()| self.close_windows());
+        self.live = live;
+        outcome
+    }
+
+    /// Closes the windows that are due once all input is read.
+    fn close_windows(&mut self) -> Result {
+        let now = Instant(0).plus_ms(self.task.wall_clock);
+        let idle_ms = self.task.plan.settings.watermark_idle_ms;
+        let time = self.task.punctual_time();
+        let mut is_due = time > self.stream_time();
+        if self.live.is_out_of_order {
+            if let Some(settled) = self.settling.take_if(|settling| now.ms_since(settling.since) >= idle_ms) {
+                self.task.bounds.input_time = settled.time;
+                is_due = true;
+            }
+            if time > self.task.bounds.input_time {
+                self.settling.get_or_insert(ObservedTime { time, since: now });
+            }
+        }
+        let read_time = self.stream_time().min(self.task.bounds.input_time);
+        self.task.bounds.held_time = self.task.bounds.held_time.map(|_| read_time);
+        // Released records must pass their repartitions before the next node closes.
+        if is_due {
             self.task.inputs.advance(time);
-            // Released records must pass their repartitions before the next node closes.
             for node in 0..self.task.plan.topology.nodes.len() {
                 self.task.close_windows_of(node, time)?;
+                self.settle()?;
+            }
+        }
+        self.future.observe(&self.task, now);
+        if let Some(time) = self.future.take_time(now, |since| now.ms_since(since) >= idle_ms) {
+            for node in 0..self.task.plan.topology.nodes.len() {
+                self.task.close_future_windows_of(node, time)?;
                 self.settle()?;
             }
         }
@@ -147,7 +201,6 @@ impl TopologyTest {
     /// too late or failed.
     #[doc(hidden)]
     pub fn take_skipped(&mut self) -> Vec<Error> {
-        self.task.report_missing_versions();
         std::mem::take(&mut self.task.skipped)
     }
 
@@ -231,7 +284,10 @@ impl TopologyTest {
     #[doc(hidden)]
     pub fn settle(&mut self) -> Result {
         loop {
-            self.task.flush(|_| Result::<()>::Ok(()))?;
+            let cached: usize = self.task.stores.values().map(Store::cache_bytes).sum();
+            if !self.live.keeps_caches || cached > self.task.plan.settings.cache_bytes_max {
+                self.task.flush(|_| Result::<()>::Ok(()))?;
+            }
             self.task.stores.values_mut().try_for_each(Store::commit)?;
             let output = self.task.output.take();
             for record in output.records().iter().map(|record| output.borrowed(record).to_record()) {

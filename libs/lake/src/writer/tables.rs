@@ -197,16 +197,16 @@ impl TopicTables {
         self.seen_caught_up_ms = time_ms;
     }
 
-    /// Advances the next offset to consume from `partition` to `offset`. If the writer has been
-    /// behind for longer than tombstones are retained, flags that the table may have missed
-    /// deletes.
+    /// Advances the next offset to consume from `partition` to `offset`.
     pub(crate) fn advance_to(&mut self, partition: usize, offset: i64) {
-        if offset > self.progress.offsets[partition] {
-            self.progress.offsets[partition] = offset;
-            if self.retention.tombstone_ms.is_some_and(|ms| now_ms() - self.caught_up_ms - self.slack_ms > ms)
-            {
-                self.progress.doubt.get_or_insert(DivergenceRisk::Tombstones);
-            }
+        self.progress.offsets[partition] = offset.max(self.progress.offsets[partition]);
+    }
+
+    /// Notes that compaction has removed unread records. If the writer has been behind for longer
+    /// than tombstones are retained, flags that the table may have missed deletes.
+    pub(crate) fn note_compaction(&mut self) {
+        if self.retention.tombstone_ms.is_some_and(|ms| now_ms() - self.caught_up_ms - self.slack_ms > ms) {
+            self.progress.doubt.get_or_insert(DivergenceRisk::Tombstones);
         }
     }
 

@@ -32,8 +32,6 @@ const INCIDENTS_SHOWN: u64 = 5;
 struct PushTask {
     query: PushQuery,
     merge: Merge,
-    /// Whether the query is reading a backlog that is out of order, so that no window may close.
-    is_in_disorder: bool,
     /// The result rows that have not been sent yet.
     rows: Vec<Change>,
     incidents: Arc<Mutex<RecordErrors>>,
@@ -69,7 +67,7 @@ pub(super) async fn start(
         lock(&counted).add(&incident);
     });
     let settings = &executor.settings;
-    let query = block_in_place(|| PushQuery::new(&catalog, query, settings, &environment))?;
+    let mut query = block_in_place(|| PushQuery::new(&catalog, query, settings, &environment))?;
     let (mut spans, mut passed_over) = (Spans::new(), 0);
     for (topic, is_from_start) in query.inputs() {
         let mut of_topic = scan::spans_of(&context.clients.admin()?, topic).await?;
@@ -84,9 +82,9 @@ pub(super) async fn start(
         .by(query.clock(), settings.get("ottla.watermarks.idle.ms").and_then(|value| value.parse().ok()));
     let merge = merge.with_gate(start_join_gate(context, &query, settings));
     let topics = query.inputs().iter().map(|(topic, _)| topic.clone()).collect();
-    let is_in_disorder = query.inputs().iter().any(|(topic, _)| context.catalog.is_out_of_order(topic));
-    let push =
-        PushTask { query, merge, is_in_disorder, rows: Vec::new(), incidents, passed_over, last_hint: None };
+    let is_out_of_order = query.inputs().iter().any(|(topic, _)| context.catalog.is_out_of_order(topic));
+    ottla_sql::internal::follow_topics(&mut query, is_out_of_order);
+    let push = PushTask { query, merge, rows: Vec::new(), incidents, passed_over, last_hint: None };
     spawn_unbounded(context, (id, text, topics), QueryKind::Push, columns, |output| push.run(output))
 }
 
@@ -112,9 +110,6 @@ impl PushTask {
             match timeout(QUIET, self.merge.next()).await {
                 Ok(records) => {
                     let mut records = records?.into_iter();
-                    for partition in self.merge.take_gaps() {
-                        self.query.note_gap(&partition.topic);
-                    }
                     while records.len() > 0 && !self.query.is_satisfied() {
                         self.feed(&mut records, &output).await?;
                     }
@@ -122,7 +117,6 @@ impl PushTask {
                 Err(_) => self.send_idle_notices(&output).await?,
             }
             if self.merge.has_caught_up() {
-                self.is_in_disorder = false;
                 block_in_place(|| self.query.end_backlog())?;
                 self.send_pending(&output).await?;
             }
@@ -143,7 +137,7 @@ impl PushTask {
                 && !self.query.is_satisfied()
                 && let Some(TimedRecord { record, time, place, .. }) = records.next()
             {
-                self.query.feed_placed(record, time, if self.is_in_disorder { 0 } else { place })?;
+                self.query.feed_placed(record, time, place)?;
                 let rows = self.query.take_rows();
                 bytes += rows.iter().flat_map(|row| &row.values).map(values::weight).sum::<usize>();
                 self.rows.extend(rows);
@@ -226,12 +220,8 @@ impl PushTask {
 
 impl RecordErrors {
     /// Counts a record error, and queues a notice for it if it is among the first
-    /// `INCIDENTS_SHOWN`. A notice about the whole result is always queued, and is not counted.
+    /// `INCIDENTS_SHOWN`.
     fn add(&mut self, incident: &Incident) {
-        if incident.is_notice() {
-            self.notices.push(incident.to_string());
-            return;
-        }
         self.count += 1;
         let verb = if matches!(incident, Incident::Unreadable { .. }) { "Skipped" } else { "Error:" };
         self.notices.extend((self.count <= INCIDENTS_SHOWN).then(|| format!("{verb} {incident}")));

@@ -70,6 +70,8 @@ struct Watcher {
     reports: mpsc::Sender<WatcherReport>,
     /// The last notice of this round, which is not repeated.
     notice: String,
+    /// Whether the user has been told of a missing permission.
+    has_named_permission: bool,
 }
 
 impl Gate {
@@ -90,6 +92,7 @@ impl Gate {
             commands: CommandTopicState::default(),
             reports: sender,
             notice: String::new(),
+            has_named_permission: false,
         };
         let mut task = JoinSet::new();
         task.spawn(async move {
@@ -153,7 +156,7 @@ impl Watcher {
                     let stages =
                         block_in_place(|| self.catalog().stages_before(table, &self.context.service_id));
                     for (id, stage) in stages {
-                        self.wait_until_caught_up(&id, &stage).await?;
+                        self.wait_until_caught_up(&id, &stage).await;
                     }
                 }
                 let tables = self.fetch_offset_ranges(tables).await?;
@@ -183,8 +186,9 @@ impl Watcher {
     }
 
     /// Waits until `stage`, a subtopology of the persistent query `id`, has processed and committed
-    /// its current input. Returns early if the query is terminated.
-    async fn wait_until_caught_up(&mut self, id: &str, stage: &Stage) -> Result {
+    /// its current input. Returns early if the query is terminated, or the user may not see its
+    /// progress.
+    async fn wait_until_caught_up(&mut self, id: &str, stage: &Stage) {
         // A server may describe its queries' groups, whoever its caller is.
         let own = self.context.server().map(|server| server.own_context().clients);
         let clients = own.unwrap_or_else(|| Arc::clone(&self.context.clients));
@@ -194,7 +198,7 @@ impl Watcher {
             let catalog = self.catalog();
             let Some(writer) = catalog.query(id).filter(|writer| writer.is_awaited_with(&self.settings))
             else {
-                return Ok(());
+                return;
             };
             let usual = if writer.is_paused { CATALOG_INTERVAL } else { NOTICE_AFTER };
             if began.elapsed() >= usual {
@@ -202,9 +206,12 @@ impl Watcher {
             }
             match timeout(CATALOG_INTERVAL, committed.as_mut()).await {
                 Ok(Err(_)) if !self.settings.joins_current_rows() => {
-                    return Err(progress_forbidden_error(id, stage));
+                    if !std::mem::replace(&mut self.has_named_permission, true) {
+                        self.notify(progress_forbidden_notice(id, stage)).await;
+                    }
+                    return;
                 }
-                Ok(_) => return Ok(()),
+                Ok(_) => return,
                 Err(_) => self.refresh_catalog().await,
             }
         }
@@ -239,18 +246,16 @@ impl Watcher {
     }
 }
 
-/// Builds the error for a user who may not see the progress of the persistent query `id`. The
-/// user's join has to wait for that query, since it writes the joined table. The message asks for
-/// Describe permission on the group and input topics in `stage`.
-fn progress_forbidden_error(id: &str, stage: &Stage) -> Error {
+/// Builds the notice for a user who may not see the progress of the persistent query `id`, which
+/// writes a joined table.
+fn progress_forbidden_notice(id: &str, stage: &Stage) -> String {
     let inputs: Vec<String> = stage.inputs.iter().map(ToString::to_string).collect();
-    Code::Forbidden.because(format!(
-        "Events have to wait for {id}, which feeds a joined table. That needs Describe on the group {} and \
-         on its topics, such as {}. Without it, give the query to ksql, or join with the rows that the \
-         table has when an event arrives: SET 'ottla.join.table.rows'='current';",
+    format!(
+        "Events do not wait for {id}, which feeds a joined table. To wait, you need Describe on the group {} \
+         and on its topics, such as {}.",
         stage.group,
         inputs.join(", ")
-    ))
+    )
 }
 
 /// Waits until a query's subtopology has committed its input offsets. Fails only on a missing

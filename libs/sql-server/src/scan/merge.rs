@@ -66,8 +66,6 @@ pub(crate) struct TimedRecord {
 struct PartitionQueue {
     partition: TopicPartition,
     is_table: bool,
-    /// Whether records were passed over or removed unread, until the query has been told.
-    has_gap: bool,
     records: VecDeque<TimedRecord>,
     /// The highest time at which one of its records has been merged.
     placed_time: i64,
@@ -119,15 +117,6 @@ impl Merge {
         std::mem::take(&mut self.notices)
     }
 
-    /// Takes the partitions in which unread records have been found missing since the last call.
-    pub(crate) fn take_gaps(&mut self) -> Vec<TopicPartition> {
-        let queues = self.queues.iter_mut();
-        queues
-            .filter_map(|queue| std::mem::take(&mut queue.has_gap).then_some(&queue.partition))
-            .cloned()
-            .collect()
-    }
-
     /// Tells whether every record that the brokers are known to have has been returned.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.queues.iter().all(|queue| queue.records.is_empty() && !queue.is_behind(&self.consumer))
@@ -157,9 +146,6 @@ impl Merge {
     /// Adds fetched records to their partitions' queues for merging by time, and updates the
     /// partitions' latest times and idle timers.
     fn enqueue(&mut self, records: Vec<ConsumerRecord>) {
-        for queue in self.queues.iter_mut().filter(|queue| queue.is_table) {
-            queue.has_gap |= self.consumer.take_compacted(&queue.partition);
-        }
         let now = Instant::now();
         let mut are_idle = self.queues.iter().all(|queue| queue.idle_from <= now);
         if are_idle {
@@ -299,7 +285,6 @@ impl PartitionQueue {
         Self {
             partition,
             is_table,
-            has_gap: backlog.start > 0,
             records: VecDeque::new(),
             placed_time: -1,
             backlog,

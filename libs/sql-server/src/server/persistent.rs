@@ -315,6 +315,10 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
             Some(_) => {}
             None => saver.shutdown().await,
         }
+        if to_run.is_none() {
+            // After `RESUME` the user expects an attempt at once.
+            (failures, not_before) = (0, Instant::now());
+        }
         // Any command may have added or removed a query that writes one of its sources.
         if followed_end.replace(end) != Some(end)
             && let Some(query) = to_run

@@ -121,8 +121,9 @@ fn a_caller_may_do_only_what_its_acls_allow() {
             );
             site.sql(&["--command-config", &kim, "--service-id", "rights", "--output=csv", &script])
         };
-        eventually("the join is refused", || {
-            join("").err.contains("needs Describe on the group").then_some(())
+        eventually("the join goes on with a notice", || {
+            let joined = join("");
+            joined.err.contains("you need Describe on the group").then(|| assert_has(&joined.ok(), &["2,1"]))
         });
         assert_has(&join("SET 'ottla.join.table.rows'='current';").ok(), &["2,1"]);
     }

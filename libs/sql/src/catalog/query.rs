@@ -53,6 +53,9 @@ pub struct PersistentQuery {
     pub(crate) partitions: Vec<i32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sink_order: Option<SinkOrder>,
+    /// Whether a merged sink keeps the order of time only for a backlog.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) orders_only_backlog: bool,
     /// Whether it was created by a version that copies the offsets to a topic at every commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) saves_offsets: bool,
@@ -205,11 +208,16 @@ impl PersistentQuery {
             && self.sources[0].key_format.format == self.sink.key_format.format;
         // A row also moves if its producer has placed the key by another partitioner than Java's.
         let may_move = !stays || self.sink.keys().next().is_some();
-        self.sink_order = match self.settings.flag(SINK_ORDERED).unwrap_or(may_move) {
+        let is_ordered = self.settings.flag(SINK_ORDERED);
+        self.sink_order = match is_ordered.unwrap_or(may_move) {
             _ if !has_tasks || plan.kind == SourceKind::Table || plan.window.is_some() => None,
             true => Some(SinkOrder::Merged(partitions)),
             false => stays.then_some(SinkOrder::InPlace),
         };
+        // A stateless query has no window to protect. The windows and joins behind it wait.
+        self.orders_only_backlog = matches!(self.sink_order, Some(SinkOrder::Merged(_)))
+            && is_ordered.is_none()
+            && plan.joins.is_empty();
         Ok(())
     }
 

@@ -231,6 +231,13 @@ impl Settings {
                 (key, value) => config.set(key, value),
             })
     }
+
+    /// Returns the size of the record cache, if the user has set one.
+    pub(crate) fn cache_bytes(&self) -> Option<usize> {
+        let bytes =
+            self.get("statestore.cache.max.bytes").or_else(|| self.get("cache.max.bytes.buffering"))?;
+        Some(bytes.trim().parse().unwrap_or(usize::MAX))
+    }
 }
 
 /// Returns the canonical name of a SQL setting, without [`STREAMS_PREFIX`]. The alias

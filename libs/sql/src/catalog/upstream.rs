@@ -22,14 +22,10 @@ impl Catalog {
             .into_iter()
             .filter(|writer| writer.id != query.id && !is_in_cycle(writer));
         let readers: Vec<_> = writers.clone().chain([query]).collect();
-        let ended = readers.iter().flat_map(|reader| &reader.sources).filter_map(|source| {
-            let is_followed = readers.iter().any(|writer| writer.sink.topic == source.topic);
-            match self.former_sinks.get(&source.topic) {
-                Some(SourceKind::Stream) => Some(Stage::ended(&source.topic)),
-                None if source.kind == SourceKind::Stream || !source.is_derived || is_followed => None,
-                _ => Some(Stage::ended_table(&source.topic)),
-            }
-        });
+        let sources = readers.iter().flat_map(|reader| &reader.sources);
+        let ended = sources
+            .filter(|source| self.former_sinks.get(&source.topic) == Some(&SourceKind::Stream))
+            .map(|source| Stage::ended(&source.topic));
         // A query that cannot be built writes nothing.
         ended.chain(writers.filter_map(|writer| writer.stages(service_id)).flatten()).collect()
     }
@@ -84,13 +80,12 @@ impl Catalog {
     /// time. An explicit cache size in the query's settings overrides this and gives false.
     #[doc(hidden)]
     pub fn needs_every_change(&self, query: &PersistentQuery) -> bool {
-        let cache_keys = ["cache.max.bytes.buffering", "statestore.cache.max.bytes"];
         let joins_by_time = |reader: &&PersistentQuery| {
             let has = |kind| reader.sources.iter().any(|source| source.kind == kind);
             has(SourceKind::Stream) && has(SourceKind::Table) && !reader.settings.joins_current_rows()
         };
         query.sink.kind == SourceKind::Table
-            && cache_keys.iter().all(|key| query.settings.get(key).is_none())
+            && query.settings.cache_bytes().is_none()
             && self
                 .queries()
                 .filter(joins_by_time)
@@ -157,6 +152,7 @@ impl PersistentQuery {
         match self.sink_order {
             // No window depends on the order of a table's rows.
             _ if self.sink.kind == SourceKind::Table => Some(usize::MAX),
+            _ if self.orders_only_backlog => None,
             Some(SinkOrder::Merged(_)) => Some(usize::MAX),
             Some(SinkOrder::InPlace) => planned,
             None => planned.filter(|count| *count == 1),

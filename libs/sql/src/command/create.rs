@@ -434,9 +434,10 @@ impl StatementValidator<'_> {
             planner_version: PLANNER_VERSION,
             partitions,
             sink_order: None,
+            orders_only_backlog: false,
             saves_offsets: true,
         };
-        local_task(query.build(&Environment::default())?.topology, &query.settings, true).map(|_| query)
+        local_task(query.build(&Environment::default())?.topology, &query.settings, true, 0).map(|_| query)
     }
 
     /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the

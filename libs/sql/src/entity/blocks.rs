@@ -188,6 +188,7 @@ fn query(query: &Json) -> Vec<Block> {
         ("Sources", "/sources"),
         ("Sinks", "/sinks"),
         ("Overridden", "/overriddenProperties"),
+        ("Notice", "/queryNotices/0/message"),
         ("Error Details", "/queryErrors/0/errorMessage"),
     ];
     let mut blocks = vec![key_value_lines(query, columns), fields(query)];

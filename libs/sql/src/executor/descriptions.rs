@@ -7,6 +7,7 @@ use crate::Error;
 use crate::bounded::Options;
 use crate::catalog::{Column, PersistentQuery, Role, Source};
 use crate::entity::{self, explained, fields};
+use crate::internal::Notice;
 use crate::syntax::{Name, Select, SourceKind, Statement};
 
 impl<H: Host> Executor<'_, H> {
@@ -81,6 +82,11 @@ impl<H: Host> Executor<'_, H> {
             description["queryErrors"] = status.errors.into_iter().map(error).collect();
             description["ksqlHostQueryStatus"] = json!({status.server: description["state"]});
             description["consumerGroupId"] = status.group.into();
+        }
+        let notices = self.host.notices(query);
+        if !notices.is_empty() {
+            let notice = |notice: &Notice| json!({"type": "WAITING", "message": notice.to_string()});
+            description["queryNotices"] = notices.iter().map(notice).collect();
         }
         description
     }

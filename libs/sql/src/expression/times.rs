@@ -119,8 +119,8 @@ impl Compiler<'_> {
 
     /// Parses the literal `text` as epoch nanoseconds, so that the string expression `subject` can
     /// be compared with it as a time. Returns `None` if it is not a time. If `subject` is known to
-    /// hold times, that is an error instead, unless `text` is empty, or has no digits and
-    /// `is_equality` is set.
+    /// hold times, that is an error instead, unless `text` is empty, or `is_equality` is set and
+    /// it has no digits but zeros, as in MySQL's `0000-00-00`.
     pub(crate) fn instant_of_literal(
         &self,
         subject: &Node,
@@ -132,8 +132,7 @@ impl Compiler<'_> {
             return Ok(Some(written.instant_ns(zone)));
         }
         let strict = values::parse_instant(text);
-        let is_word =
-            text.is_empty() || is_equality && !text.contains(|letter: char| letter.is_ascii_digit());
+        let is_word = text.is_empty() || is_equality && !text.contains(|letter| matches!(letter, '1'..='9'));
         if subject.implied_time_type().is_none() || is_word {
             return Ok(strict);
         }

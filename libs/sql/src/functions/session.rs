@@ -102,6 +102,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         Ok(postgres::type_name(postgres::type_id(call.ty(0)).into(), -1).into())
     }).takes_null()]),
     function("QUOTE_IDENT", &[form("name STRING -> STRING", |call| Ok(quote_identifier(call.text(0)).into()))]),
+    function("QUOTE_LITERAL", &[form("text STRING -> STRING", |call| Ok(quote_literal(call.text(0)).into()))]),
     function("PARSE_IDENT", &[form("name STRING -> ARRAY<STRING>", |call| {
         Ok(Value::Array(split_qualified_name(call.text(0)).map(Value::from).collect()))
     })]),
@@ -125,7 +126,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// Puts an identifier in double quotes, unless it is a plain lower-case name that is not reserved.
-fn quote_identifier(name: &str) -> String {
+pub(super) fn quote_identifier(name: &str) -> String {
     let is_plain = name.starts_with(|character: char| !character.is_ascii_digit())
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
     if is_plain && !RESERVED.contains(&&*name.to_uppercase()) {
@@ -133,6 +134,12 @@ fn quote_identifier(name: &str) -> String {
     } else {
         format!("\"{}\"", name.replace('"', "\"\""))
     }
+}
+
+/// Writes a text as a literal of PostgreSQL.
+pub(super) fn quote_literal(text: &str) -> String {
+    let prefix = if text.contains('\\') { "E" } else { "" };
+    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 /// Splits a qualified name such as `schema."a.b"` into its unquoted parts.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_client::ConsumerRecord;
+use ottla_streams::internal::{self, LiveInput};
 use ottla_streams::{Decoder, Lookahead, Serde, StreamsConfig, Topology, TopologyTest, is_ahead};
 
 use super::aggregation::{DAY_MS, grace_ms};
@@ -18,6 +19,8 @@ use crate::{Error, ErrorKind, Result, Type, Value};
 
 /// The most bytes of keys and values in the stores of one push query.
 const PUSH_STATE_BYTES_MAX: usize = 256 << 20;
+/// The most bytes in the record cache of one push query, whatever size is set.
+const PUSH_CACHE_BYTES_MAX: usize = 64 << 20;
 /// No topic has this name, so no source reads it.
 pub(super) const CLIENT_TOPIC: &str = "(client)";
 
@@ -87,9 +90,8 @@ impl PushQuery {
             .map(|source| source.name.clone());
         let input =
             |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
-        let mut task = local_task(topology, settings, true)?;
-        // The query that writes a table does not know of push queries, and so keeps its cache.
-        clock.read_ahead.iter().for_each(|topic| task.note_gap(topic, i64::MAX));
+        let cache_bytes = settings.cache_bytes().unwrap_or(0).min(PUSH_CACHE_BYTES_MAX);
+        let task = local_task(topology, settings, true, cache_bytes)?;
         Ok(Self {
             task,
             columns: plan.columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect(),
@@ -166,11 +168,13 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Tells the query that records were removed from `topic` before it could read them. If it
-    /// joins earlier events with a table in that topic, it logs a notice.
+    /// Does nothing. It stays for released programs.
     #[doc(hidden)]
-    pub fn note_gap(&mut self, topic: &str) {
-        self.task.note_gap(topic, (self.environment.now_ms)());
+    pub fn note_gap(&mut self, _topic: &str) {}
+
+    /// Declares that [`Self::end_backlog`] is called whenever the topics are read to their ends.
+    pub(crate) fn follow_topics(&mut self, is_out_of_order: bool) {
+        internal::follow(&mut self.task, LiveInput { is_out_of_order, keeps_caches: true });
     }
 
     /// Tells the query that it has caught up with all its input topics, so that more windows can
@@ -178,6 +182,7 @@ impl PushQuery {
     /// time. Stream time now moves to the highest of them.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
+        self.task.set_wall_clock((self.environment.now_ms)());
         let outcome = self.task.end_backlog();
         self.collect(outcome)
     }
@@ -368,19 +373,20 @@ impl std::fmt::Debug for Clock {
     }
 }
 
-/// Creates the in-process task that runs a push query's whole topology. Caching is off, so every
-/// change is forwarded at once. If `has_watermarks` is false, output does not wait for event-time
-/// watermarks, which matches ksqlDB's timing.
+/// Creates the in-process task that runs a query's whole topology. If `has_watermarks` is false,
+/// output does not wait for event-time watermarks, which matches ksqlDB's timing.
 pub(crate) fn local_task(
     topology: Topology,
     settings: &Settings,
     has_watermarks: bool,
+    cache_bytes: usize,
 ) -> Result<TopologyTest> {
     let mut config = settings.configure(StreamsConfig::new("query", "unused:9092"));
     if !has_watermarks {
         config = config.set("ottla.watermarks", false).set(CLOCK_DELAY, -1).set(TABLE_ROWS, "as_of_event");
     }
-    let config = config.set("statestore.cache.max.bytes", 0).set("producer.max.request.size", i32::MAX);
+    let config =
+        config.set("statestore.cache.max.bytes", cache_bytes).set("producer.max.request.size", i32::MAX);
     TopologyTest::with_config(topology, &config.set("production.exception.handler", "fail"))
         .map_err(push_query_error)
 }

@@ -83,10 +83,13 @@ impl Job {
             }
             if let Some(SinkOrder::Merged(partitions)) = query.sink_order {
                 let router = PayloadWriter::new(&query.sink, true)?;
-                result = result
+                let routed = result
                     .named("Route")
-                    .select_key(move |key, _| key.clone().with_partition_hash(Some(&router)))
-                    .merge_by_time("Order", partitions);
+                    .select_key(move |key, _| key.clone().with_partition_hash(Some(&router)));
+                result = match query.orders_only_backlog {
+                    true => ottla_streams::internal::merge_backlog_by_time(&routed, "Order", partitions),
+                    false => routed.merge_by_time("Order", partitions),
+                };
             }
             let sink = Produced::from(&*query.sink.topic).keeps_partition(query.sink_order.is_some());
             result.named("Sink").to(sink.encoder(RowWriter::new(&query.sink)?));

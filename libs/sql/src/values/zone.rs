@@ -97,7 +97,14 @@ impl ParsedDateTime {
         let (date, rest) = (parse_date(date)?, rest.trim_start());
         let is_of_time = |letter: char| letter.is_ascii_digit() || letter == ':' || letter == '.';
         let (time, zone) = rest.split_at(rest.find(|letter| !is_of_time(letter)).unwrap_or(rest.len()));
-        let clock = date.to_datetime(if time.is_empty() { Time::midnight() } else { parse_time(time)? });
+        let clock = match time.strip_prefix("24:") {
+            // The end of a day is the start of the next.
+            Some(rest) if parse_time(&format!("0:{rest}"))? == Time::midnight() => {
+                date.tomorrow().ok()?.into()
+            }
+            _ if time.is_empty() => date.into(),
+            _ => date.to_datetime(parse_time(time)?),
+        };
         let zone = if zone.is_empty() { None } else { Some(parse_zone(zone.trim_start())?) };
         Some(Self { clock, zone, has_time: !time.is_empty() })
     }

@@ -21,14 +21,21 @@ const LAST_KEY: i64 = 50;
 const FUTURE_KEY: i64 = 95;
 const FAULTS: usize = 8;
 
+/// Returns the seeds of `OTTLA_SQL_SEEDS`, or else the `usual` ones, and prints each at its turn.
+fn seeds(usual: &str) -> impl Iterator<Item = u64> {
+    let range = std::env::var("OTTLA_SQL_SEEDS").unwrap_or_else(|_| usual.to_owned());
+    let (from, to) = range.split_once("..").expect("FROM..TO");
+    (from.parse().unwrap()..to.parse().unwrap()).inspect(|seed| println!("seed {seed}"))
+}
+
 #[test]
 fn a_script_gives_the_rows_of_bounded_queries() {
-    let range = std::env::var("OTTLA_SQL_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
-    let (from, to) = range.split_once("..").expect("FROM..TO");
-    for seed in from.parse().unwrap()..to.parse().unwrap() {
-        println!("seed {seed}");
-        Script::new(seed).play();
-    }
+    seeds("0..1").for_each(|seed| Script::new(seed).play());
+}
+
+#[test]
+fn a_script_without_faults_or_odd_records_reports_nothing() {
+    seeds("2..3").for_each(|seed| Script { is_healthy: true, ..Script::new(seed) }.play());
 }
 
 #[test]
@@ -47,6 +54,8 @@ fn seeds_that_once_found_something() {
 struct Script {
     site: Site,
     is_exact: bool,
+    /// Whether the script has neither faults nor odd records.
+    is_healthy: bool,
     partitions: i32,
     /// The streams that the test writes.
     inputs: Vec<String>,
@@ -76,7 +85,17 @@ impl Script {
         let site = Site::new(seed, &settings);
         let (time, partitions) = (site.now() - 6 * HOUR, 1 + rng.below(3) as i32);
         let (inputs, statements, results, queries) = Default::default();
-        let mut script = Self { site, is_exact, partitions, inputs, statements, results, queries, time };
+        let mut script = Self {
+            site,
+            is_exact,
+            is_healthy: false,
+            partitions,
+            inputs,
+            statements,
+            results,
+            queries,
+            time,
+        };
         let (count, mut last) = (2 + rng.below(3) as usize, script.input());
         while script.statements.len() + 1 < count {
             last = script.add_stream(&last, count - script.statements.len() > 2);
@@ -204,7 +223,9 @@ impl Script {
             self.load(ms);
         }
         for _ in 0..FAULTS {
-            self.strike();
+            if !self.is_healthy {
+                self.strike();
+            }
             let ms = self.below(6_000);
             self.load(ms);
         }
@@ -214,7 +235,7 @@ impl Script {
             self.site.write(event(input, 0, [LAST_KEY, 1, self.time + 10 * MINUTE]));
         }
         let expected = self.oracle();
-        let Self { mut site, results, is_exact, .. } = self;
+        let Self { mut site, results, is_exact, is_healthy, .. } = self;
         let differences = |site: &mut Site| {
             results.iter().zip(&expected).find_map(|(result, rows)| result.difference(site, rows, is_exact))
         };
@@ -227,6 +248,7 @@ impl Script {
             "{}",
             site.journal.join("\n")
         );
+        assert!(!is_healthy || site.skipped.is_empty(), "{:?}", site.skipped);
     }
 
     fn strike(&mut self) {
@@ -275,6 +297,7 @@ impl Script {
         let (input, key, number) = (self.inputs[input].clone(), self.below(KEYS), self.below(100_000));
         self.time += 1 + self.below(1_000);
         let record = match self.below(40) {
+            _ if self.is_healthy => event(&input, partition, [key, number, self.time]),
             0 => ProducerRecord::new(&*input, "{").with_partition(partition as i32),
             1 => event(&input, partition, [FUTURE_KEY, number, self.site.now() + 40 * MINUTE]),
             2 => event(&input, partition, [FUTURE_KEY, number, self.site.now() + 2 * HOUR]),

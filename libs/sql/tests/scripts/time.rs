@@ -1,6 +1,7 @@
 //! Windows and joins behind other queries, behind other operators, and with odd clocks.
 
 use ottla_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
+use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 
 use super::site::{EXACTLY_ONCE, HOUR, MINUTE, Site, event};
 
@@ -19,11 +20,11 @@ fn count(site: &mut Site, from: &str, group: &str, emit: &str) {
     ));
 }
 
-/// Asserts that missing versions are reported so many times, and that nothing else is.
-fn assert_doubts(site: &mut Site, count: usize) {
+/// Asserts that nothing is reported, also a while later.
+fn assert_silence(site: &mut Site) {
     site.pass(10_000);
-    assert_eq!(site.skipped.len(), count, "{:?}", site.skipped);
-    assert!(site.skipped.iter().all(|report| report.contains("may lack versions")), "{:?}", site.skipped);
+    assert_eq!(site.skipped, [""; 0]);
+    assert_eq!(site.failures, [""; 0]);
 }
 
 #[test]
@@ -478,7 +479,7 @@ fn an_event_older_than_all_versions_of_a_derived_row_is_reported() {
 }
 
 #[test]
-fn an_event_whose_version_a_cache_has_dropped_is_reported() {
+fn an_event_whose_version_a_cache_has_dropped_meets_an_earlier_one() {
     let (mut site, start) = site(&[]);
     site.streams(&["u", "s"], 1, "");
     site.run("CREATE TABLE r AS SELECT k, MAX(n) AS m FROM u GROUP BY k");
@@ -494,131 +495,126 @@ fn an_event_whose_version_a_cache_has_dropped_is_reported() {
     site.pass(5_000);
     site.run("RESUME ALL");
     site.until_rows("SELECT n, SIGN(n - m) FROM j", &[[40, 1], [49, 0], [55, 0]]);
-    assert_doubts(&mut site, 1);
+    assert_silence(&mut site);
 }
 
 #[test]
-fn a_version_that_compaction_took_from_a_paused_join_is_reported() {
-    // A table of two partitions is repartitioned.
-    for (partitions, policy) in [(1, "compact"), (2, "compact"), (1, "delete"), (2, "delete")] {
-        let (mut site, _) = site(&[]);
-        site.streams(&["s"], partitions, "");
-        site.create_topic(
-            "r",
-            partitions,
-            &[("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0.01"), ("segment.ms", "5000")],
-        );
+fn a_chain_of_filters_that_has_caught_up_waits_for_no_commit() {
+    for (ordered, is_prompt) in [(None, true), (Some(("ottla.sql.sink.ordered", "true")), false)] {
+        let (mut site, _) = site(ordered.as_slice());
+        site.streams(&["s"], 3, "id STRING KEY,");
         site.run(
-            "CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON');
-             CREATE STREAM j AS SELECT k, n, m FROM s JOIN r ON k = id",
+            "CREATE STREAM a AS SELECT * FROM s WHERE n >= 0; CREATE STREAM b AS SELECT * FROM a;
+             CREATE STREAM c AS SELECT * FROM b",
         );
-        for i in 0..10 {
-            let time = site.now();
-            let row = site.session.insert(&format!("INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"));
-            site.write(row.with_partition(0));
-            site.pass(500);
-            if [0, 1, 9].contains(&i) {
-                site.write(event("s", 0, [1, i, time + 1]));
-            }
-            if i == 0 {
-                site.until_rows("SELECT n, m FROM j", &[[0, 0]]);
-                site.run("PAUSE ALL");
-            }
+        site.pass(15_000);
+        let mut prompt = 0;
+        for i in 0..6 {
+            site.write(event("s", i % 3, [i, i, site.now()]).with_key(i.to_string()));
+            site.pass(200);
+            prompt += i64::from(site.rows("SELECT COUNT(*) FROM c") == [[i + 1]]);
+            site.pass(3_000);
+        }
+        assert_eq!(prompt == 6, is_prompt, "{prompt}");
+    }
+}
+
+#[test]
+fn a_backlog_keeps_its_order_through_stateless_queries() {
+    for is_paused in [false, true] {
+        let (mut site, start) = site(&[]);
+        site.streams(&["s"], 3, "");
+        let write = |site: &mut Site| {
+            (0..300).for_each(|i| site.write(event("s", i % 3, [0, i, start + i * MINUTE])))
+        };
+        if !is_paused {
+            write(&mut site);
+        }
+        let first = site.run("CREATE STREAM a AS SELECT * FROM s PARTITION BY n % 7");
+        site.run("CREATE STREAM b AS SELECT k, n FROM a PARTITION BY k");
+        if is_paused {
+            site.pass(15_000);
+            site.run(&format!("PAUSE {first}"));
             site.pass(5_000);
+            write(&mut site);
+            site.run("RESUME ALL");
         }
-        site.run("RESUME ALL");
-        site.until_rows("SELECT n, m FROM j", &[[0, 0], [1, i64::from(policy == "delete")], [9, 9]]);
-        assert_doubts(&mut site, usize::from(policy == "compact"));
+        site.until_rows("SELECT COUNT(*) FROM b", &[[300]]);
+        let rows = site.rows("SELECT ROWOFFSET, n FROM b");
+        assert!(rows.iter().all(|row| row[0] == row[1]), "{rows:?}");
     }
 }
 
 #[test]
-fn compaction_before_the_first_load_is_reported_once_an_older_event_is_joined() {
-    for (table, partitions, rows, doubts) in [
-        ("r", 1, "as_of_event", 1),
-        ("r", 2, "as_of_event", 1),
-        ("c", 1, "as_of_event", 1),
-        ("r", 1, "current", 0),
-    ] {
-        let (mut site, _) = site(&[("ottla.join.table.rows", rows)]);
-        site.streams(&["s"], partitions, "");
-        let configs =
-            [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("segment.ms", "5000")];
-        site.create_topic("r", partitions, &configs);
-        site.run("CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON')");
-        let start = site.now();
-        for i in 0..10 {
-            let time = site.now();
-            let row = site.session.insert(&format!("INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"));
-            site.write(row.with_partition(0));
-            site.pass(5_500);
+fn times_that_all_lie_ahead_close_windows_and_make_no_punctual_record_late() {
+    for (partitions, group) in [(1, "k"), (3, "k"), (3, "id")] {
+        let (mut site, _) = site(&[]);
+        site.streams(&["s"], partitions, "id INT KEY,");
+        count(&mut site, "s", group, "FINAL");
+        let start = site.now() / HOUR * HOUR + 9 * HOUR;
+        for i in 0..9 {
+            let time = start + i * MINUTE;
+            site.write(
+                site.session.insert(&format!("INSERT INTO s (id, k, n, t) VALUES ({i}, {i}, 0, {time})")),
+            );
         }
+        site.until_rows("SELECT COUNT(*), SUM(n) FROM c", &[[8, 8]]);
+        for minutes in [5, 5, 4] {
+            let time = site.now() / MINUTE * MINUTE - minutes * MINUTE;
+            site.write(site.session.insert(&format!("INSERT INTO s (id, k, n, t) VALUES (1, 1, 0, {time})")));
+        }
+        site.until_rows("SELECT COUNT(*), SUM(n) FROM c", &[[9, 10]]);
+        assert_silence(&mut site);
+    }
+}
+
+#[test]
+fn an_outer_join_gives_its_unmatched_rows_when_all_times_lie_ahead() {
+    let (mut site, _) = site(&[]);
+    site.streams(&["a", "b"], 2, "");
+    site.run("CREATE STREAM j AS SELECT a.k, b.n AS n FROM a LEFT JOIN b WITHIN 1 SECOND GRACE PERIOD 1 SECOND ON a.k = b.k");
+    let start = site.now() + 30 * MINUTE;
+    (0..5).for_each(|i| site.write(event("a", i % 2, [i, i, start + i * MINUTE])));
+    site.write(event("b", 0, [1, 7, start + MINUTE]));
+    site.until_rows("SELECT COUNT(*), COUNT(n) FROM j", &[[4, 1]]);
+    assert_silence(&mut site);
+}
+
+#[test]
+fn a_lookup_table_whose_topic_is_created_again_is_read_again() {
+    let counts = [(1, 1), (3, 3), (3, 1), (1, 3)];
+    for ((of_events, of_rows), is_paused) in
+        counts.into_iter().flat_map(|counts| [(counts, false), (counts, true)])
+    {
+        let (mut site, _) = site(&[]);
+        site.streams(&["s"], of_events, "");
+        let with = format!("WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS={of_rows})");
         site.run(&format!(
-            "CREATE TABLE c AS SELECT * FROM r;
-             CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN {table} ON k = id"
+            "CREATE TABLE r (id INT PRIMARY KEY, m INT) {with};
+             CREATE STREAM j AS SELECT k, n, m FROM s JOIN r ON k = id"
         ));
-        site.pass(20_000);
-        site.write(event("s", 0, [1, 0, site.now()]));
-        site.until_rows("SELECT m FROM j", &[[9]]);
-        assert_doubts(&mut site, 0);
-        site.run("PAUSE ALL");
+        let load = |site: &mut Site, ids: std::ops::Range<i64>, round: i64| {
+            for id in ids {
+                let insert = format!("INSERT INTO r (ROWTIME, id, m) VALUES ({}, {id}, {round})", site.now());
+                site.write(site.session.insert(&insert).with_partition(id as i32 % of_rows));
+            }
+            site.pass(1_000);
+            (0..8).for_each(|k| site.write(event("s", 0, [k, round, site.now()])));
+        };
+        // The first topic leaves a partition empty, and the second another.
+        load(&mut site, 0..2, 1);
+        site.until_rows("SELECT k, m FROM j", &[[0, 1], [1, 1]]);
+        if is_paused {
+            site.run("PAUSE ALL");
+        }
         site.pass(5_000);
+        let topic_names = vec!["r".into()];
+        site.request((5, 5), DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() });
+        site.create_topic("r", of_rows, &[]);
+        site.pass(15_000);
+        load(&mut site, 1..3, 2);
         site.run("RESUME ALL");
-        (1..3).for_each(|i| site.write(event("s", 0, [1, i, start + i])));
-        site.until_rows("SELECT COUNT(*) FROM j", &[[3]]);
-        assert_doubts(&mut site, doubts);
-    }
-}
-
-#[test]
-fn a_row_that_came_and_went_within_a_cache_is_reported_whatever_its_timestamp() {
-    for (table, is_terminated) in [("r", false), ("c", false), ("r", true), ("c", true)] {
-        let (mut site, start) = site(&[]);
-        site.streams(&["u", "s"], 1, "");
-        // The table's times lie an hour after those of its input.
-        (0..2).for_each(|i| site.write(event("u", 0, [1, start + HOUR + i * MINUTE, start + i])));
-        site.write(event("s", 0, [1, 0, start + HOUR + 1]));
-        let writer = site.run(
-            "CREATE TABLE r WITH (TIMESTAMP='m') AS SELECT k, MAX(n) AS m FROM u GROUP BY k HAVING COUNT(*) = 1",
-        );
-        site.pass(15_000);
-        if is_terminated {
-            site.kill(0, false);
-            site.run(&format!("TERMINATE {writer}"));
-            site.start(0);
-        }
-        site.run(&format!(
-            "CREATE TABLE c AS SELECT * FROM r;
-             CREATE STREAM j AS SELECT s.k, m FROM s LEFT JOIN {table} x ON s.k = x.k"
-        ));
-        site.until_rows("SELECT COUNT(*), COUNT(m) FROM j", &[[1, 0]]);
-        assert_doubts(&mut site, 1);
-    }
-}
-
-#[test]
-fn a_table_over_the_topic_of_an_ended_query_may_lack_versions() {
-    for (kind, select, is_dropped) in [
-        ("TABLE", "k, MAX(n) AS m FROM u GROUP BY k", true),
-        ("TABLE", "k, MAX(n) AS m FROM u GROUP BY k", false),
-        ("STREAM", "k, n AS m FROM u PARTITION BY k", true),
-        ("STREAM", "k, n AS m FROM u PARTITION BY k", false),
-    ] {
-        let (mut site, start) = site(&[]);
-        site.streams(&["u", "s"], 1, "");
-        site.write(event("u", 0, [1, 7, start]));
-        site.write(event("s", 0, [1, 0, start + 1]));
-        let with = "WITH (KAFKA_TOPIC='r', FORMAT='JSON')";
-        let writer = site.run(&format!("CREATE {kind} r {with} AS SELECT {select}"));
-        site.pass(15_000);
-        site.kill(0, false);
-        site.run(&if is_dropped { format!("DROP {kind} r") } else { format!("TERMINATE {writer}") });
-        site.start(0);
-        site.run(&format!(
-            "CREATE TABLE c (id INT PRIMARY KEY, m INT) {with};
-             CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN c ON k = id"
-        ));
-        site.until_rows("SELECT m FROM j", &[[7]]);
-        assert_doubts(&mut site, 1);
+        site.until_rows("SELECT k, m FROM j WHERE n = 2", &[[1, 2], [2, 2]]);
+        assert_silence(&mut site);
     }
 }

@@ -9,6 +9,7 @@ use ottla_schema::registry::{self, Definition, MemoryRegistry, Registered, Regis
 use ottla_schema::wire::SchemaId;
 use ottla_sql::Value;
 use ottla_sql::format::RowReader;
+use ottla_sql::internal::follow_topics;
 use ottla_sql::run::{Incident, Inserter, Lookup, Materialization, PushQuery};
 use ottla_streams::{Record, TopologyTest};
 
@@ -257,32 +258,62 @@ fn a_push_query_that_cannot_wait_for_a_derived_table_says_so_once() {
 }
 
 #[test]
-fn a_push_query_says_once_that_its_table_may_lack_versions() {
-    for (table, rows, has_gap, time, notices) in [
-        ("items", "as_of_event", false, 5, 0),
-        ("items", "as_of_event", true, 5, 1),
-        ("items", "as_of_event", true, 100, 0),
-        ("totals", "as_of_event", false, 100, 1),
-        ("totals", "current", true, 5, 0),
-    ] {
+fn a_push_query_with_a_set_cache_gives_one_row_for_what_it_has_read() {
+    for (cache, counts) in [(None, vec![1, 2, 3]), (Some("0"), vec![1, 2, 3]), (Some("10000000"), vec![3])] {
         let mut session = sales();
-        let with = "KAFKA_TOPIC='items', VALUE_FORMAT='JSON', PARTITIONS=2";
-        session.run(&format!("CREATE TABLE items (item INT PRIMARY KEY, total INT) WITH ({with});")).unwrap();
-        session.run("CREATE TABLE totals AS SELECT item, SUM(n) AS total FROM sales GROUP BY item;").unwrap();
-        session.settings.set("ottla.join.table.rows", rows).unwrap();
-        let logged = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&logged);
-        session.environment.log = Arc::new(move |incident: Incident| log.lock().unwrap().push(incident));
-        session.environment.now_ms = Arc::new(|| 100);
-        let mut push = push(
-            &session,
-            &format!("SELECT total FROM sales s JOIN {table} t ON s.item = t.item EMIT CHANGES"),
-        );
-        push.note_gap(if has_gap { table } else { "sales" });
-        let insert = format!("INSERT INTO sales (ROWTIME, item, n) VALUES ({time}, 7, 1)");
-        (0..2).for_each(|_| push.feed(record(&session, &insert)).unwrap());
-        assert_eq!(logged.lock().unwrap().iter().filter(|incident| incident.is_notice()).count(), notices);
+        cache.inspect(|bytes| _ = session.settings.set("cache.max.bytes.buffering", bytes).unwrap());
+        let mut push = push(&session, "SELECT COUNT(*) FROM sales GROUP BY item EMIT CHANGES");
+        follow_topics(&mut push, false);
+        (0..3)
+            .for_each(|_| push.feed(record(&session, "INSERT INTO sales (item, n) VALUES (7, 1)")).unwrap());
+        push.end_backlog().unwrap();
+        let rows = Vec::from_iter(push.take_rows().into_iter().map(|row| row.values));
+        assert_eq!(rows, Vec::from_iter(counts.into_iter().map(|count: i64| vec![count.into()])));
     }
+}
+
+/// Feeds events with these times to a count by minutes, each list after a pause of three seconds.
+/// Returns the counts of the closed windows, and the number of late records.
+fn final_counts(is_out_of_order: bool, lists: &[&[i64]]) -> (Vec<ottla_sql::Value>, usize) {
+    const NOW: i64 = 6_000_000;
+    let mut session = sales();
+    let clock = Arc::new(Mutex::new(NOW));
+    let late = Arc::new(Mutex::new(0));
+    let (now, count) = (Arc::clone(&clock), Arc::clone(&late));
+    session.environment.now_ms = Arc::new(move || *now.lock().unwrap());
+    session.environment.log = Arc::new(move |_| *count.lock().unwrap() += 1);
+    let window = "WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS)";
+    let mut push = push(&session, &format!("SELECT COUNT(*) FROM sales {window} GROUP BY item EMIT FINAL"));
+    follow_topics(&mut push, is_out_of_order);
+    for minutes in lists {
+        for minute in *minutes {
+            let insert =
+                format!("INSERT INTO sales (ROWTIME, item, n) VALUES ({}, 7, 1)", NOW + minute * 60_000);
+            push.feed(record(&session, &insert)).unwrap();
+            push.end_backlog().unwrap();
+        }
+        for _ in 0..2 {
+            *clock.lock().unwrap() += 3_000;
+            push.end_backlog().unwrap();
+        }
+    }
+    let late = *late.lock().unwrap();
+    (push.take_rows().into_iter().flat_map(|row| row.values).collect(), late)
+}
+
+#[test]
+fn times_that_all_lie_ahead_close_the_windows_of_a_push_query_and_make_nothing_late() {
+    let counts = |counts: &[i64]| (Vec::from_iter(counts.iter().map(|count| (*count).into())), 0);
+    assert_eq!(final_counts(false, &[&[1, 2, 2, 3]]), counts(&[1, 2]));
+    assert_eq!(final_counts(false, &[&[540, 9_999, 540, 541]]), counts(&[2]));
+    assert_eq!(final_counts(false, &[&[540, 541], &[-3, -3, -2]]), counts(&[1, 2]));
+    assert_eq!(final_counts(false, &[&[-3, 540], &[-3, -2]]), counts(&[2]));
+}
+
+#[test]
+fn a_push_query_waits_for_records_that_a_query_passes_on_out_of_order() {
+    assert_eq!(final_counts(true, &[&[-3, -2, -3]]), (vec![2_i64.into()], 0));
+    assert_eq!(final_counts(false, &[&[-3, -2, -3]]), (vec![1_i64.into()], 1));
 }
 
 #[test]

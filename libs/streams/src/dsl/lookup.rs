@@ -108,7 +108,6 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 /// Falls back to the current row if that version is not kept. If the store may have discarded the
 /// version, the event is reported as late, or fails when the join explicitly uses `as_of_event`.
 fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
-    view.stores.iter().for_each(|store| task.note_joined_event(*store));
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {
         [store] if row.is_none() || since > task.timestamp => {

@@ -237,13 +237,21 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     /// timestamp order within each partition.
     #[doc(hidden)]
     pub fn merge_by_time(&self, name: &str, partitions: i32) -> Self {
+        self.merge_in_order(name, partitions, false)
+    }
+
+    /// Adds the merge of [`Self::merge_by_time`]. With `orders_only_backlog`, it passes each record
+    /// on at once while it is caught up.
+    pub(crate) fn merge_in_order(&self, name: &str, partitions: i32, orders_only_backlog: bool) -> Self {
         let [sink, topic, source] =
             ["sink", "repartition", "source"].map(|suffix| format!("{name}-{suffix}"));
         let merged = self.place.through::<K, V>([&sink, &topic, &source], Some(partitions));
         Self::at(
-            merged
-                .then(name, NodeKind::step(|cx, record: Record<K, V>| cx.forward(record)))
-                .timed(Timing { keeps_order: true, ..Timing::default() }),
+            merged.then(name, NodeKind::step(|cx, record: Record<K, V>| cx.forward(record))).timed(Timing {
+                keeps_order: true,
+                orders_only_backlog,
+                ..Timing::default()
+            }),
         )
     }
 

@@ -4,7 +4,9 @@ mod unmatched;
 
 use std::sync::Arc;
 
-use self::unmatched::Unmatched;
+use bytes::Bytes;
+
+use self::unmatched::{Slot, Unmatched};
 use super::lookup::join_output;
 use super::{GraphPosition, JoinKind, JoinWindows, Joiner, KStream, Materialized, reverse_joiner};
 use crate::state::{Layout, deserialize_stored};
@@ -205,7 +207,18 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
         headers: &Headers,
     ) -> Result {
         let Some(unmatched) = self.join.unmatched else { return Ok(()) };
-        for (slot, value) in unmatched.take_closed(cx.task, self.is_left, stream_time)? {
+        let closed = unmatched.take_closed(cx.task, self.is_left, stream_time)?;
+        self.emit_unmatched(cx, closed, headers)
+    }
+
+    /// Emits the left or outer join's result for each of these records, which have found no match.
+    fn emit_unmatched<K: Serde>(
+        &self,
+        cx: &mut Context<'_, K, R>,
+        records: Vec<(Slot, Bytes)>,
+        headers: &Headers,
+    ) -> Result {
+        for (slot, value) in records {
             let key = deserialize_stored::<K>(&slot.key)?.with_window_size(self.window_size_ms);
             let result = match slot.is_left == self.is_left {
                 true => (self.joiner)(Some(&deserialize_stored(&value)?), None),
@@ -224,7 +237,11 @@ impl<K: Serde, V: Serde, V2: Serde, R: Data> Processor<K, V, K, R> for Side<V, V
         Some(self.clone())
     }
 
-    fn punctuate(&mut self, cx: &mut Context<'_, K, R>, _: Punctuation, watermark: i64) -> Result {
+    fn punctuate(&mut self, cx: &mut Context<'_, K, R>, which: Punctuation, watermark: i64) -> Result {
+        if let (Punctuation::FUTURE, Some(unmatched)) = (which, self.join.unmatched) {
+            let closed = unmatched.take_future(cx.task, watermark)?;
+            return self.emit_unmatched(cx, closed, &Headers::new());
+        }
         let stream_time = cx.task.observe(self.join.clock, watermark);
         self.join.unmatched.inspect(|unmatched| unmatched.scan_again(cx.task));
         self.emit_closed(cx, stream_time, &Headers::new())

@@ -167,8 +167,8 @@ impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
         self.release_due(cx, timestamp)
     }
 
-    fn punctuate(&mut self, cx: &mut Context<'_, K, Change<V>>, _: Punctuation, watermark: i64) -> Result {
-        self.release_due(cx, watermark)
+    fn punctuate(&mut self, cx: &mut Context<'_, K, Change<V>>, which: Punctuation, time: i64) -> Result {
+        if which == Punctuation::FUTURE { self.release_future(cx, time) } else { self.release_due(cx, time) }
     }
 }
 
@@ -187,15 +187,30 @@ impl<K: Serde> Buffer<K> {
                     self.rule.records_max
                 )));
             }
-            self.emit_oldest(cx)?;
+            let oldest = self.by_time.pop_first();
+            oldest.map_or(Ok(()), |(_, key)| self.emit(cx, key))?;
         }
         Ok(())
     }
 
-    /// Removes the oldest update from the suppression buffer and forwards it. A tombstone for a
+    /// Forwards the results that are due at `time`, of the windows that begin after all punctual
+    /// records.
+    fn release_future<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>, time: i64) -> Result {
+        let first =
+            (cx.task.punctual_time().saturating_add(self.window_size_ms).saturating_add(1), Bytes::new());
+        let due = time.saturating_sub(self.rule.wait_ms);
+        while let Some(entry) =
+            self.by_time.range(&first..).next().filter(|(since, _)| *since <= due).cloned()
+        {
+            self.by_time.remove(&entry);
+            self.emit(cx, entry.1)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the update of `key` from the suppression buffer and forwards it. A tombstone for a
     /// window is dropped instead, since nothing downstream has seen that window.
-    fn emit_oldest<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
-        let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
+    fn emit<V: Serde>(&self, cx: &mut Context<'_, K, Change<V>>, key: Bytes) -> Result {
         let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };
         let Held { timestamp, metadata, headers, old, new, .. } = held;
         // A window that was never forwarded needs no deletion.

@@ -147,6 +147,11 @@ impl KafkaStreams {
         self.workers.iter().flat_map(|worker| worker.lock().metrics()).into_map()
     }
 
+    /// Returns the reasons why this instance's threads or tasks are waiting.
+    pub(crate) fn waits(&self) -> Vec<crate::internal::Wait> {
+        self.workers.iter().flat_map(|worker| worker.lock().waits()).collect()
+    }
+
     /// Returns access to the state store partitions that this instance holds, for interactive
     /// queries. Inside a processor, get stores from the processor's context instead.
     pub fn stores(&self) -> Stores<'_> {

@@ -31,7 +31,7 @@ pub(super) struct Admin {
     pub coordinator: Coordinator,
     /// The coordinators of the applications upstream, by their groups.
     others: BTreeMap<Str, Coordinator>,
-    obstacle: WaitReason,
+    pub obstacle: WaitReason,
 }
 
 impl Admin {

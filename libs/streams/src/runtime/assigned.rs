@@ -9,7 +9,7 @@ use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
 use super::admin::{Admin, Call, Partition};
-use super::deletions::{LostTombstoneCheck, check_tables_have_offsets, report_recreated};
+use super::deletions::{LostTombstoneCheck, check_tables_have_offsets, expect_load, report_recreated};
 use super::fencing::report_unfenced_owner;
 use super::fetching::sync_consumer_position;
 use super::member::RestoreProgress;
@@ -133,9 +133,15 @@ impl AssignedTask {
                 return Ok(false);
             }
             let marks = offsets::restore_committed(admin, task, all);
-            for queue in task.inputs.queues.iter().filter(|queue| queue.committed.is_none()) {
-                if let Some(of_old_topic) = all.get(&queue.partition) {
-                    events.push(report_recreated(&task.plan, queue, of_old_topic.offset > 0)?);
+            for input in 0..task.inputs.queues.len() {
+                let queue = &task.inputs.queues[input];
+                if queue.committed > Some(0) {
+                    continue;
+                }
+                let of_old_topic = all.get(&queue.partition).filter(|_| queue.committed.is_none());
+                let is_lookup = expect_load(task, input, of_old_topic.is_some());
+                if let (Some(commit), false) = (of_old_topic, is_lookup) {
+                    events.push(report_recreated(&task.plan, &task.inputs.queues[input], commit.offset > 0)?);
                 }
             }
             self.deletion_checks = LostTombstoneCheck::all_of(task);

@@ -13,7 +13,7 @@ use super::admin::{Admin, Call, Partition};
 use super::freshness::{TombstoneRetention, Verdict};
 use super::offsets::{MetadataValues, OTHER_TOPIC, topic_id_entry};
 use super::{Event, refused_request_error};
-use crate::task::{Queue, Task};
+use crate::task::{Queue, TableLoad, Task};
 use crate::topology::{NodeId, Plan, StoreId};
 use crate::{Error, ErrorKind, Result};
 
@@ -179,9 +179,20 @@ impl GapSearch {
     }
 }
 
+/// Tells the task that it reads an input from its start, if that input fills a lookup table. Returns
+/// whether it does. `is_replacement` says that an older topic is known to have had its name.
+pub(super) fn expect_load(task: &mut Task, input: usize, is_replacement: bool) -> bool {
+    let Queue { source, topic_id, committed, .. } = task.inputs.queues[input];
+    let Some(store) = task.plan.lookup_store(source) else { return false };
+    // The task may have stopped between the commit for a new topic and its first row.
+    let is_replacement = is_replacement || committed == Some(0) && store.repartition.is_none();
+    task.expect_load(TableLoad { source, store, topic_id, is_replacement });
+    true
+}
+
 /// Builds the event that reports an input topic as deleted and recreated. Fails if a table was
-/// already loaded from the old topic, since the new topic has no tombstones to remove those stale
-/// rows.
+/// already loaded from the old topic, since the new topic has no tombstones to take its rows out of
+/// the results.
 pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Result<Event> {
     let (topic, index) = &queue.partition;
     if was_read && is_table(plan, queue) {
@@ -203,8 +214,10 @@ pub(super) fn check_tables_have_offsets(
     task: &mut Task,
     marks: &MetadataValues,
 ) -> Result<Vec<Event>> {
-    let (plan, mut reports) = (&task.plan, Vec::new());
-    for queue in &task.inputs.queues {
+    let plan = &task.plan.clone();
+    let mut reports = Vec::new();
+    for input in 0..task.inputs.queues.len() {
+        let queue = &task.inputs.queues[input];
         let (topic, index) = &queue.partition;
         if queue.committed.is_some() || !is_table(plan, queue) || plan.repartition_topics.contains_key(topic)
         {
@@ -224,6 +237,10 @@ pub(super) fn check_tables_have_offsets(
             has_logged_rows |= plan.changelogs[*id].is_some();
         }
         if is_recreated.is_none() && !has_rows {
+            continue;
+        }
+        if is_recreated == Some(true) && plan.lookup_store(queue.source).is_some() {
+            expect_load(task, input, true);
             continue;
         }
         if is_recreated.unwrap_or(has_logged_rows) {

@@ -6,7 +6,7 @@ use ottla_client::partitioner::partition_for_key;
 use ottla_log::record::Compressors;
 
 use super::assigned::{AssignedTask, reset_offset};
-use super::deletions::{report_recreated, was_read};
+use super::deletions::{expect_load, report_recreated, was_read};
 use super::restorer::{EARLIEST, by_partition, out_of_range};
 use super::watermarks::writer_count;
 use super::{Event, StreamThread};
@@ -34,14 +34,16 @@ impl StreamThread {
             }
         }
         self.consumer.tick(self.now, compressors);
-        self.check_gaps();
         let records = self.consumer.poll(usize::MAX);
-        for queue in self.tasks.values_mut().flat_map(|assigned| &mut assigned.task.inputs.queues) {
-            if let Some((end, lanes)) = end_offset(&self.consumer, queue).zip(queue.lanes.as_mut()) {
-                lanes.bytes_max = self.plan.settings.held_bytes_max / merged;
-                let may_wait = self.plan.settings.task_idle_ms_max >= 0;
-                lanes.trusted_from = if may_wait { self.now.wall - RECENT_MS } else { i64::MIN };
-                lanes.note_end(end, self.now.monotonic);
+        for it in self.tasks.values_mut() {
+            let has_caught_up = it.merge.is_some_and(|merge| merge.backlog.has_caught_up());
+            let may_wait = self.plan.settings.task_idle_ms_max >= 0 && !has_caught_up;
+            for queue in &mut it.task.inputs.queues {
+                if let Some((end, lanes)) = end_offset(&self.consumer, queue).zip(queue.lanes.as_mut()) {
+                    lanes.bytes_max = self.plan.settings.held_bytes_max / merged;
+                    lanes.trusted_from = if may_wait { self.now.wall - RECENT_MS } else { i64::MIN };
+                    lanes.note_end(end, self.now.monotonic);
+                }
             }
         }
         by_partition(records, |partition, records| {
@@ -76,53 +78,54 @@ impl StreamThread {
         self.reset_invalid_positions()
     }
 
-    /// Informs each running task of gaps in the input records that are about to be polled for it.
-    fn check_gaps(&mut self) {
-        for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
-            for input in 0..task.inputs.queues.len() {
-                let queue = &task.inputs.queues[input];
-                let Some(position) = self.consumer.position(&queue.partition) else { continue };
-                let is_compacted = self.consumer.take_compacted_end(&queue.partition).is_some();
-                task.check_gaps(input, position, is_compacted);
-            }
-        }
-    }
-
     /// Handles inputs whose topic was recreated or whose offset is out of range, by resetting their
     /// positions and reporting the possible loss of records.
     fn reset_invalid_positions(&mut self) -> Result {
         let (gaps, lost) = (self.consumer.take_gaps(), out_of_range(&mut self.consumer)?);
-        for queue in self.tasks.values_mut().flat_map(|assigned| &mut assigned.task.inputs.queues) {
-            let (partition @ (topic, index), now) = (&queue.partition, self.now.monotonic);
-            let report = match gaps.iter().find(|gap| gap.partition == *partition) {
-                // The consumer's metadata was older than the task's, and it has read nothing yet.
-                Some(Gap { cause: GapCause::Recreated(id), .. }) if *id == queue.topic_id => {
-                    self.consumer.add_partition(now, partition.clone(), queue.committed.unwrap_or(EARLIEST));
-                    None
+        let now = self.now.monotonic;
+        for AssignedTask { task, .. } in self.tasks.values_mut() {
+            for input in 0..task.inputs.queues.len() {
+                let queue = &mut task.inputs.queues[input];
+                let partition = &queue.partition.clone();
+                let (topic, index) = partition;
+                match gaps.iter().find(|gap| gap.partition == *partition) {
+                    // The consumer's metadata was older than the task's, and it has read nothing yet.
+                    Some(Gap { cause: GapCause::Recreated(id), .. }) if *id == queue.topic_id => {
+                        self.consumer.add_partition(
+                            now,
+                            partition.clone(),
+                            queue.committed.unwrap_or(EARLIEST),
+                        );
+                    }
+                    Some(Gap { cause: GapCause::Recreated(id), .. }) => {
+                        if self.plan.lookup_store(queue.source).is_none() {
+                            self.events.push(report_recreated(&self.plan, queue, was_read(queue))?);
+                        }
+                        (queue.topic_id, queue.committed) = (*id, None);
+                        queue.lanes.iter_mut().for_each(Lanes::restart);
+                        expect_load(task, input, true);
+                        self.admin.refresh();
+                    }
+                    _ if lost.contains(partition) => {
+                        let offset = self.consumer.position(partition).unwrap_or(0);
+                        self.consumer.add_partition(
+                            now,
+                            partition.clone(),
+                            reset_offset(&self.plan, partition)?,
+                        );
+                        queue.lanes.iter_mut().for_each(Lanes::restart);
+                        self.events.push(Event::Skipped(ErrorKind::Cluster.because(format!(
+                            "{topic}-{index} may have lost unread records: offset {offset} is no longer in the log"
+                        ))));
+                    }
+                    _ => {}
                 }
-                Some(Gap { cause: GapCause::Recreated(id), .. }) => {
-                    let report = report_recreated(&self.plan, queue, was_read(queue))?;
-                    (queue.topic_id, queue.committed) = (*id, None);
-                    self.admin.refresh();
-                    Some(report)
+                let queue = &mut task.inputs.queues[input];
+                if let Some(lanes) = &mut queue.lanes {
+                    lanes.add_writers(writer_count(&self.plan, &self.admin, topic));
                 }
-                _ if lost.contains(partition) => {
-                    queue.missing_versions.gap_time = self.now.wall;
-                    let offset = self.consumer.position(partition).unwrap_or(0);
-                    self.consumer.add_partition(now, partition.clone(), reset_offset(&self.plan, partition)?);
-                    Some(Event::Skipped(ErrorKind::Cluster.because(format!("{topic}-{index} may have lost unread records: offset {offset} is no longer in the log"))))
-                }
-                _ => None,
-            };
-            if let Some(report) = report {
-                queue.lanes.iter_mut().for_each(Lanes::restart);
-                self.events.push(report);
+                sync_consumer_position(&mut self.consumer, queue);
             }
-            queue
-                .lanes
-                .iter_mut()
-                .for_each(|lanes| lanes.add_writers(writer_count(&self.plan, &self.admin, topic)));
-            sync_consumer_position(&mut self.consumer, queue);
         }
         Ok(())
     }

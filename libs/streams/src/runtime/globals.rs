@@ -17,7 +17,7 @@ use crate::{Error, RecordMetadata, Result};
 pub(super) struct Globals {
     pub stores: BTreeMap<StoreId, Store>,
     pub are_loaded: bool,
-    obstacle: WaitReason,
+    pub obstacle: WaitReason,
 }
 
 impl Globals {

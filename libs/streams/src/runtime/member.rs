@@ -61,7 +61,7 @@ pub(super) struct Member {
     /// The time at which the last heartbeat was sent. Its response extends `lease_end` from here.
     asked_at: Instant,
     lease_end: Instant,
-    obstacle: WaitReason,
+    pub obstacle: WaitReason,
     pub endpoints: Vec<EndpointToPartitions>,
     endpoints_epoch: i32,
 }

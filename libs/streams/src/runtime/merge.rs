@@ -10,8 +10,9 @@
 use ottla_base::time::Instant;
 
 use super::Event;
+use super::backlog::Backlog;
 use crate::Result;
-use crate::task::{Disorder, Lane, Lanes, ObservedTime, Progress, Task};
+use crate::task::{Disorder, FutureWindows, Lane, Lanes, ObservedTime, Progress, Task};
 
 /// A record waits for records that are not written yet only if it leads by more than the grace
 /// divided by this. Sparse inputs would otherwise delay every record.
@@ -30,6 +31,8 @@ pub(super) struct InputMerge {
     pub awaited: Option<(usize, Instant)>,
     /// The time that the other tasks of the subtopology have reached.
     pub shared: Option<ObservedTime>,
+    pub backlog: Backlog,
+    pub future: FutureWindows,
     /// The time before which no input has records held back or out of order.
     input_time: i64,
     /// The settled times of the inputs of windows, and of the events that are looked up in tables.
@@ -79,15 +82,32 @@ impl InputMerge {
         self.input_time = i64::MAX;
         if disorder.has_held_records || disorder.is_mixed {
             let latest_time = windowed_inputs(task).map(Lanes::latest_time).fold(self.closed_time, i64::max);
-            let all = task.inputs.queues.iter_mut().filter_map(|queue| queue.lanes.as_mut());
-            let processed = all.filter(|lanes| lanes.timing.grace_ms.is_some()).filter_map(Lanes::processed);
-            let progress = processed.reduce(Progress::min).unwrap_or_default();
+            let progress = window_progress(task);
             let settled_time =
                 self.windows.advance(ObservedTime { time: latest_time, since: now }, progress, idle_ms);
             self.input_time = progress.time.min(if disorder.is_mixed { settled_time } else { i64::MAX });
         }
         task.bounds.input_time = self.input_time;
         task.bounds.held_time = self.oldest_lookup_time(task, now);
+        if let Some((_, lanes)) = merged_inputs(task).find(|(_, lanes)| lanes.timing.orders_only_backlog) {
+            self.backlog.follow(lanes, now);
+        }
+    }
+
+    /// Emits the results of windows that hold only records from the future, once they are due.
+    pub fn close_future_windows(&mut self, task: &mut Task, now: Instant) -> Result {
+        if !self.future.observe(task, now) || !emits_on_close(task) {
+            return Ok(());
+        }
+        let progress = window_progress(task);
+        let idle_ms = task.plan.settings.watermark_idle_ms;
+        let Some(time) = self.future.take_time(now, |since| progress.has_waited(since, idle_ms)) else {
+            return Ok(());
+        };
+        for &node in &task.plan.clone().subtopologies[&task.id.subtopology].nodes {
+            task.close_future_windows_of(node, time)?;
+        }
+        Ok(())
     }
 
     /// Returns how far back in event time a stream-table join may still look up rows: the timestamp
@@ -126,6 +146,7 @@ impl InputMerge {
         let Some(((_, is_event), index, head)) = oldest else {
             return self.close_windows(task, now).map(|()| false);
         };
+        let has_silent = has_silent && !self.backlog.has_caught_up();
         if has_silent && is_event && head.time > 0 && !task.is_future(head.time) {
             let mut all = task.inputs.queues.iter_mut().filter_map(|queue| queue.lanes.as_mut());
             if all.any(|lanes| lanes.unblock(head.time - 1)) {
@@ -204,6 +225,13 @@ impl InputMerge {
 pub(super) fn needs_progress_polling(task: &Task) -> bool {
     let disorder = disorder_causes(task);
     emits_on_close(task) || disorder.has_held_records || disorder.is_mixed || task.bounds.held_time.is_some()
+}
+
+/// Returns how far the task has processed the slowest input of its windows.
+fn window_progress(task: &mut Task) -> Progress {
+    let all = task.inputs.queues.iter_mut().filter_map(|queue| queue.lanes.as_mut());
+    let processed = all.filter(|lanes| lanes.timing.grace_ms.is_some()).filter_map(Lanes::processed);
+    processed.reduce(Progress::min).unwrap_or_default()
 }
 
 /// Returns whether any input feeds a node that emits results when a window closes.

@@ -2,6 +2,7 @@
 
 mod admin;
 mod assigned;
+mod backlog;
 mod commit;
 mod deletions;
 mod events;
@@ -21,6 +22,7 @@ mod processing;
 mod queries;
 mod replay;
 mod restorer;
+pub(crate) mod waits;
 pub mod watch;
 mod watermarks;
 mod writer;

@@ -43,8 +43,8 @@ const OUTPUT_TIME: &str = "output time";
 const STEADY_TIME: &str = "steady time";
 /// The name of the wall-clock time up to which the task has processed all records of the input.
 const READ_TIME: &str = "commit time";
-/// The name of the wall-clock time at which unread records were last found removed from the input.
-const GAP_TIME: &str = "gap time";
+/// The name of the timestamp of the task's last record, if that lies in the future.
+const FUTURE_TIME: &str = "future time";
 /// The prefix of the name under which a table's input commits its topic's id.
 const OWN_TOPIC: &str = "topic";
 /// The prefix under which the task's other inputs commit that id, since their offsets outlive the
@@ -116,9 +116,9 @@ impl MetadataValues {
         self.get(STEADY_TIME)
     }
 
-    /// Returns when the task last found unread records removed from the input, or 0 for never.
-    pub fn gap_time(&self) -> i64 {
-        self.get(GAP_TIME).unwrap_or(0)
+    /// Returns the timestamp of the task's last record, if that lay in the future.
+    pub fn future_time(&self) -> Option<i64> {
+        self.get(FUTURE_TIME)
     }
 
     /// Tells whether resuming from this committed offset could corrupt tables by repeating output.
@@ -243,7 +243,7 @@ pub(super) fn encode_metadata(
         (OUTPUT_TIME, output_time.filter(|_| has_watermarks)),
         (STEADY_TIME, task.steady_time()),
         (READ_TIME, queue.read_at),
-        (GAP_TIME, Some(queue.missing_versions.gap_time).filter(|time| has_watermarks && *time > 0)),
+        (FUTURE_TIME, task.future_time()),
     ];
     let own = own.iter().filter_map(|(name, number)| Some(((*name).to_owned(), number.as_ref()?)));
     let own = own.chain(fencing.claim_mark(admin, task.id).map(|name| (name, &1_i64)));
@@ -323,7 +323,6 @@ pub(super) fn restore_committed(
         {
             (queue.committed, queue.first_epoch, lanes) = (Some(it.offset), it.leader_epoch, &it.lanes);
             queue.read_at = it.read_at();
-            queue.missing_versions.gap_time = it.marks.gap_time();
         }
         queue.lanes = order
             .sources

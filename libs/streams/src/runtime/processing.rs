@@ -100,6 +100,10 @@ impl StreamThread {
             self.events
                 .extend(it.merge.as_mut().and_then(|merge| merge.report(&it.task, self.now.monotonic)));
             if it.task.run.may_process() {
+                if let Some(merge) = &mut it.merge {
+                    merge.close_future_windows(&mut it.task, self.now.monotonic)?;
+                }
+                it.task.drop_replaced_tables()?;
                 it.task.punctuate(PunctuationType::WallClockTime)?;
             }
         }
@@ -129,7 +133,6 @@ impl StreamThread {
             if flushes {
                 task.flush(&mut send)?;
             }
-            task.report_missing_versions();
             self.events.extend(task.skipped.drain(..).map(Event::Skipped));
             send(&mut task.output)?;
         }

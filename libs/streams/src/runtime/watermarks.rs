@@ -27,7 +27,7 @@ use super::assigned::AssignedTask;
 use super::merge::needs_progress_polling;
 use super::offsets::{self, Committed};
 use crate::Result;
-use crate::task::{Disorder, ObservedTime, Progress, Task, Watermark};
+use crate::task::{Disorder, ObservedTime, Progress, Watermark};
 use crate::topology::{NodeId, Plan, Stage};
 
 /// The bounds of the pause between rounds, which grows with the time that tasks have been stalled.
@@ -51,10 +51,9 @@ pub(super) struct Watermarks {
     tasks: Vec<Vec<Upstream>>,
     /// The progress of the slowest task that writes each topic.
     topics: BTreeMap<Str, Progress>,
-    /// For each topic, the time up to which tasks upstream may have dropped versions of rows.
-    doubtful_times: BTreeMap<Str, i64>,
-    /// The wall-clock time at the end of the first round.
-    first_wall: Option<i64>,
+    /// The highest timestamp of the last records of the application's tasks, if all of them lie in
+    /// the future.
+    future_time: Option<i64>,
 }
 
 /// One round of the requests from which watermarks are computed. It fetches the upstream groups'
@@ -111,14 +110,14 @@ impl StreamThread {
     /// Returns when to next ask how far the upstream tasks have processed their input. Returns
     /// `None` while such a poll is under way, or if no task needs it.
     pub(super) fn next_progress_poll(&self) -> Option<Instant> {
-        let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
-        // A later commit of a table's writer may cast doubt on events that are already joined.
-        let needs_polling = |task: &Task| {
-            needs_progress_polling(task)
-                || self.watermarks.stages.iter().any(|stage| task.has_joined_with(&stage.outputs))
+        let merges = self.tasks.values().filter(|assigned| assigned.is_running()).filter_map(|it| it.merge);
+        let backlogs_ms =
+            merges.filter_map(|merge| Some(self.now.monotonic.ms_since(merge.backlog.since()?)));
+        let pause_ms = match self.stalls_ms().chain(backlogs_ms).min() {
+            Some(ms) => (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX),
+            None if self.running_tasks().any(needs_progress_polling) => PAUSE_MS_MAX,
+            None => return None,
         };
-        let pause_ms =
-            pause_ms.or_else(|| self.running_tasks().any(needs_polling).then_some(PAUSE_MS_MAX))?;
         self.watermarks.round.is_none().then(|| self.watermarks.ended_at.plus_ms(pause_ms))
     }
 
@@ -176,7 +175,7 @@ impl StreamThread {
             return Ok(());
         }
         self.watermarks.update(&self.plan, &mut self.admin, &round);
-        self.watermarks.update_doubtful_times(&self.admin, &round);
+        self.watermarks.future_time = round.future_time(&self.plan);
         self.tasks
             .values_mut()
             .for_each(|assigned| self.watermarks.assign_watermarks(assigned, &mut self.admin, &round));
@@ -273,32 +272,13 @@ impl Watermarks {
         }
     }
 
-    /// Recomputes, for each topic, the time up to which versions of a row may be missing because of
-    /// a cache or a gap upstream. Writers report such times in their commits. For a writer that has
-    /// ended or is too old to report them, the wall-clock time of the first call is assumed.
-    fn update_doubtful_times(&mut self, admin: &Admin, round: &Round) {
-        let unknown = *self.first_wall.get_or_insert(admin.wall);
-        let mut times = BTreeMap::<Str, i64>::new();
-        for stage in &self.stages {
-            let own = (0..task_count(admin, &stage.inputs) as i32).filter_map(|index| {
-                let sink = stage.combining_sink.as_deref()?;
-                let inputs = inputs(admin, stage, index);
-                let commits = inputs.iter().filter_map(|input| round.committed(stage, input));
-                let time =
-                    commits.filter(|commit| commit.offset > 0).map(|commit| commit.marks.get(sink)).max()?;
-                Some(time.unwrap_or(unknown))
-            });
-            let inherited = stage.inputs.iter().filter_map(|topic| times.get(topic).copied());
-            let read = partitions(admin, stage);
-            let gaps = read.iter().filter_map(|input| Some(round.committed(stage, input)?.marks.gap_time()));
-            let assumed = if stage.is_history_unknown { unknown } else { 0 };
-            let time = own.chain(inherited).chain(gaps).fold(assumed, i64::max);
-            for topic in &stage.outputs {
-                let highest = times.entry(topic.clone()).or_default();
-                *highest = time.max(*highest);
-            }
-        }
-        self.doubtful_times = times;
+    /// Returns the group furthest upstream that has not committed all the input which existed at
+    /// `since`, if that is the group of another application.
+    pub fn group_behind(&self, own_group: &str, since: Instant) -> Option<Str> {
+        let is_behind = |task: &Upstream| task.goal.is_some() && !task.inputs.has_waited(since, 0);
+        let mut stages = self.stages.iter().zip(&self.tasks);
+        let (stage, _) = stages.find(|(_, tasks)| tasks.iter().any(is_behind))?;
+        (*stage.group != *own_group).then(|| stage.group.clone())
     }
 
     /// Tells a task how far each upstream task has got in stream time, by setting the watermarks of
@@ -310,9 +290,11 @@ impl Watermarks {
         round: &Round,
     ) {
         let (plan, since) = (&*task.plan, round.began_at);
+        if let Some(merge) = merge {
+            merge.future.shared_time = self.future_time;
+        }
         for queue in &mut task.inputs.queues {
             let (topic, Some(lanes)) = (&queue.partition.0, &mut queue.lanes) else { continue };
-            queue.missing_versions.upstream_time = self.doubtful_times.get(topic).copied().unwrap_or(0);
             let Some(&end) = round.ends.get(&queue.partition) else {
                 admin.refresh_after_backoff();
                 continue;
@@ -414,6 +396,14 @@ impl Round {
     /// fetched in this poll.
     fn committed(&self, stage: &Stage, partition: &Partition) -> Option<&Committed> {
         self.committed.get(&stage.group)?.get(partition)
+    }
+
+    /// Returns the highest timestamp of the last records of the application's tasks, if all of them
+    /// lie in the future.
+    fn future_time(&self, plan: &Plan) -> Option<i64> {
+        let commits = self.committed.get(&plan.settings.application_id)?.values();
+        let mut times = commits.filter(|commit| commit.offset > 0).map(|commit| commit.marks.future_time());
+        times.try_fold(None, |highest, time| Some(highest.max(Some(time?))))?
     }
 
     /// Returns the highest stream time that an upstream subtopology has committed for its nodes

@@ -42,6 +42,7 @@ impl Task {
             metadata: self.metadata.clone(),
             output: self.output.clone(),
             buffer: Vec::new(),
+            loads: self.loads.clone(),
             skipped: self.skipped.clone(),
             obstacle: self.obstacle.clone(),
             ..*self

@@ -6,7 +6,6 @@ use ottla_client::ConsumerRecord;
 use ottla_protocol::{Str, Uuid};
 
 use super::Lanes;
-use super::missing_versions::MissingVersions;
 use crate::topology::NodeId;
 
 /// A task's input queues, one for each partition, with its stream time. It yields the queues' first
@@ -43,7 +42,6 @@ pub(crate) struct Queue {
     /// The number of keys seen that murmur2 maps to this partition, or `None` after one that it
     /// does not.
     pub hashed_keys: Option<u64>,
-    pub missing_versions: MissingVersions,
 }
 
 impl Queue {
@@ -76,7 +74,6 @@ impl Inputs {
             read_at: None,
             lanes: None,
             hashed_keys: Some(0),
-            missing_versions: MissingVersions::default(),
         });
         Self { queues: queues.collect(), heap: Vec::new(), stream_time: -1 }
     }

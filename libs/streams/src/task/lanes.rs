@@ -424,6 +424,12 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.processed).reduce(Progress::min)
     }
 
+    /// Tells whether the output for all the input that the tasks upstream had at `since` has been
+    /// fetched.
+    pub fn has_fetched_all_of(&self, since: Instant) -> bool {
+        self.lanes.iter().all(|lane| lane.fetched.has_waited(since, 0))
+    }
+
     /// Returns the highest timestamp reached by any of the upstream tasks that write to this
     /// partition, or −1 if there is none.
     pub fn latest_time(&self) -> i64 {

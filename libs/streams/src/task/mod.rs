@@ -6,13 +6,14 @@
 pub(crate) mod carried_time;
 mod errors;
 mod fork;
+mod future;
 mod history;
 mod inputs;
 mod lanes;
 mod lookahead;
 mod metrics;
-mod missing_versions;
 mod output;
+mod reload;
 mod replay;
 mod schedule;
 mod time;
@@ -26,11 +27,13 @@ use ottla_client::ConsumerRecord;
 
 pub(crate) use self::errors::dead_letter;
 use self::fork::SharedStoreState;
+pub(crate) use self::future::FutureWindows;
 pub(crate) use self::inputs::{Inputs, Queue};
 pub(crate) use self::lanes::{Disorder, Lane, Lanes, ObservedTime, Progress, Watermark, writer_header};
 pub use self::lookahead::Lookahead;
 pub use self::metrics::TaskMetrics;
 pub(crate) use self::output::{OutgoingRecord, Output, Route};
+pub(crate) use self::reload::TableLoad;
 pub(crate) use self::replay::ReplayState;
 use self::schedule::Schedule;
 pub use self::schedule::{Punctuation, PunctuationType};
@@ -85,8 +88,8 @@ pub(crate) struct Task {
     /// The errors that a rule has skipped, and late records.
     pub skipped: Vec<Error>,
     pub counts: TaskMetrics,
-    /// The count of processed records at the last flush.
-    flushed_records: u64,
+    /// The topics of lookup tables from which the task has yet to process its first record.
+    loads: Vec<TableLoad>,
     /// Whether the metadata of its offsets has to be committed, even if no offset has moved.
     pub has_new_marks: bool,
     pub wants_commit: bool,
@@ -129,7 +132,7 @@ impl Task {
             buffer: Vec::new(),
             skipped: Vec::new(),
             counts: TaskMetrics::default(),
-            flushed_records: 0,
+            loads: Vec::new(),
             has_new_marks: false,
             wants_commit: false,
             run: ReplayState::Untracked,
@@ -143,7 +146,6 @@ impl Task {
     /// restored.
     pub fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
         (self.wall_clock, self.timestamp) = (wall_clock, wall_clock);
-        self.start_missing_versions();
         // Children come first, since a processor may forward from its `init`.
         for &node in nodes.iter().rev() {
             if let NodeKind::Processor(supplier) | NodeKind::Sink(supplier, _) =
@@ -203,6 +205,12 @@ impl Task {
     /// for a retry and returns false.
     pub fn process(&mut self, node: NodeId, record: ConsumerRecord) -> Result<bool> {
         self.obstacle = None;
+        if !self.loads.is_empty() {
+            self.begin_load(node, record.timestamp)?;
+        }
+        if record.key.is_none() && self.take_load_marker(node, &record)? {
+            return Ok(true);
+        }
         let plan = self.plan.clone();
         let (has_key, timestamp) = (record.key.is_some(), record.timestamp);
         self.metadata = Some(RecordMetadata::from_record(&record));

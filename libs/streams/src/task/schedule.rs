@@ -18,6 +18,8 @@ pub struct Punctuation(u64);
 impl Punctuation {
     /// Tells a node of the DSL that the watermark has moved without a record.
     pub(super) const WATERMARK: Self = Self(0);
+    /// Tells such a node the time by which its windows in the future emit their results.
+    pub(crate) const FUTURE: Self = Self(u64::MAX);
 }
 
 /// The punctuations that a task's processors have scheduled.

@@ -44,6 +44,8 @@ struct FutureTimestamps {
     source: NodeId,
     earliest: i64,
     latest: i64,
+    /// The timestamp of the last record.
+    last: i64,
 }
 
 /// Tells whether a record's timestamp lies in the future by more than the tolerated clock skew,
@@ -127,15 +129,12 @@ impl Task {
         let is_published = self.plan.order.publishes_time[source];
         if is_published {
             self.bounds.steady.observe(timestamp);
-            let FutureTimestamps { earliest, latest, .. } = self.bounds.ahead.unwrap_or(FutureTimestamps {
-                source,
-                earliest: timestamp,
-                latest: timestamp,
-            });
+            let before = self.bounds.ahead;
             self.bounds.ahead = self.is_future(timestamp).then(|| FutureTimestamps {
                 source,
-                earliest: earliest.min(timestamp),
-                latest: latest.max(timestamp),
+                earliest: before.map_or(timestamp, |run| run.earliest.min(timestamp)),
+                latest: before.map_or(timestamp, |run| run.latest.max(timestamp)),
+                last: timestamp,
             });
         }
         let time = self.trusted_time(timestamp);
@@ -167,6 +166,11 @@ impl Task {
     pub fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead.filter(|ahead| ahead.earliest <= self.wall_clock)?;
         Some(ahead.latest.min(self.wall_clock))
+    }
+
+    /// Returns the timestamp of the last record, as long as that lies in the future.
+    pub fn future_time(&self) -> Option<i64> {
+        self.bounds.ahead.map(|ahead| ahead.last).filter(|time| self.is_future(*time))
     }
 
     /// Advances stream time as the wall clock catches up with future-dated records that the task

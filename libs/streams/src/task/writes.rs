@@ -110,7 +110,6 @@ impl Task {
         &mut self,
         mut take: impl FnMut(&mut Output) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.note_cache_flush();
         let mut buffer = Vec::new();
         // A processor may write to a store that it shares with one upstream.
         while let Some(&id) = self.flush_order.iter().find(|id| self.stores[*id].cache_bytes() > 0) {

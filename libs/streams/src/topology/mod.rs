@@ -11,7 +11,7 @@ mod stage;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-pub(crate) use self::order::{DelayingNode, Timing};
+pub(crate) use self::order::{DelayingNode, LookupStore, Timing};
 pub(crate) use self::plan::{Global, Plan, Subtopology};
 pub use self::sink::{Encoder, Produced};
 pub(crate) use self::source::Source;

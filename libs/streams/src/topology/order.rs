@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 
-use super::{NodeId, Plan, StoreId, Subtopology};
-use crate::Lookahead;
+use super::{NodeId, NodeKind, Plan, StoreId, Subtopology};
 use crate::config::Settings;
+use crate::{Lookahead, StoreBuilder};
 
 /// The properties that make a topology node's results depend on record order, such as its windows'
 /// grace period and whether it looks records up in a table.
@@ -37,6 +37,8 @@ pub(crate) struct Timing {
     pub emits_on_close: bool,
     /// Whether the node passes records on to readers that may have windows.
     pub keeps_order: bool,
+    /// Whether it keeps that order only in a backlog, and otherwise passes each record on at once.
+    pub orders_only_backlog: bool,
     /// The most by which a record that it emits when a window closes trails the node's time.
     pub delay_ms: i64,
     /// The node under which its stream time is kept, unless that is the node itself.
@@ -74,6 +76,15 @@ pub(crate) struct TimeOrdering {
     pub sharing: BTreeMap<u32, Vec<NodeId>>,
     /// The delaying nodes upstream of each node that keeps a stream time or looks rows up.
     pub holders: BTreeMap<NodeId, Vec<DelayingNode>>,
+}
+
+/// The store of a table whose rows are only looked up, by a join or by interactive queries.
+#[derive(Clone)]
+pub(crate) struct LookupStore {
+    pub id: StoreId,
+    pub is_joined: bool,
+    /// The repartition topic that the rows pass first, with its partition count.
+    pub repartition: Option<(Str, i32)>,
 }
 
 /// The subtopology that writes a repartition topic.
@@ -194,21 +205,30 @@ impl Writer {
 }
 
 impl Plan {
-    /// Returns the topology node of the table kept in store `id`, if that table takes part in a
-    /// temporal join. Such a join matches each stream record with the row as it was at the record's
-    /// timestamp.
-    pub fn joined_table(&self, id: StoreId) -> Option<NodeId> {
-        let store = &self.topology.stores[id];
+    /// Returns the store that the table `source` fills, if that is all which its records change. The
+    /// table can then be loaded again, since no result has to be taken back.
+    pub fn lookup_store(&self, source: NodeId) -> Option<LookupStore> {
+        self.topology.nodes[source].source().filter(|source| source.is_table)?;
+        let mut stores = Vec::new();
+        let mut topics = Vec::new();
+        for id in downstream_nodes(self, source) {
+            let node = &self.topology.nodes[id];
+            stores.extend(&node.stores);
+            if matches!(node.kind, NodeKind::Sink(..)) {
+                topics.push(self.sink_topics[id].clone());
+            }
+        }
+        let [id] = stores[..] else { return None };
+        let store: &StoreBuilder = &self.topology.stores[id];
         let (node, _) = store.table?;
-        let is_by_time = self.settings.has_watermarks && !self.settings.joins_current_rows;
-        (is_by_time && store.history_reader.is_some()).then_some(node)
-    }
-
-    /// Returns the node of the table that `source` fills, also across repartition topics, if that
-    /// table takes part in a temporal join.
-    pub fn joined_table_behind(&self, source: NodeId) -> Option<NodeId> {
-        let mut tables = (0..self.topology.stores.len()).filter_map(|id| self.joined_table(id));
-        tables.find(|node| downstream_nodes(self, source).contains(node))
+        let is_joined = store.history_reader.is_some();
+        let repartition = match &topics[..] {
+            [] => None,
+            // The markers of a load are kept in the store, which only a join may read then.
+            [topic] if is_joined => Some((topic.clone(), (*self.repartition_topics.get(topic)?)?)),
+            _ => return None,
+        };
+        self.topology.nodes[node].timing.replaces_rows.then_some(LookupStore { id, is_joined, repartition })
     }
 }
 
@@ -235,6 +255,7 @@ fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
         is_derived_table: all().any(|timing| timing.is_derived_table),
         emits_on_close: all().any(|timing| timing.emits_on_close),
         keeps_order: all().any(|timing| timing.keeps_order),
+        orders_only_backlog: all().any(|timing| timing.orders_only_backlog),
         ..Timing::default()
     }
 }

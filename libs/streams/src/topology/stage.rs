@@ -3,7 +3,7 @@
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 
-use super::{NodeId, Plan, Topology};
+use super::{Plan, Topology};
 use crate::{Result, StreamsConfig};
 
 /// A summary of one subtopology for tracking its progress: its input and output topics, and the
@@ -17,10 +17,6 @@ pub struct Stage {
     pub(crate) outputs: Vec<Str>,
     /// Whether it holds records back until their windows close, and commits its output time.
     pub(crate) holds_records: bool,
-    /// The name under which it commits the time up to which its caches may have combined changes.
-    pub(crate) combining_sink: Option<String>,
-    /// Whether it may have dropped versions of rows without a commit that says so.
-    pub(crate) is_history_unknown: bool,
     /// The most tasks with which each partition of its outputs gets the records in the order of
     /// their times, or `None` if it never does.
     pub(crate) ordered_tasks_max: Option<usize>,
@@ -29,7 +25,7 @@ pub struct Stage {
 impl Stage {
     /// Creates a stand-in for the upstream subtopology that wrote `topic`, for use once every
     /// application that wrote to it has ended. The topic's records are not assumed to be in
-    /// timestamp order, or to include every version of a row.
+    /// timestamp order.
     pub fn ended(topic: &str) -> Self {
         Self {
             group: Str::default(),
@@ -37,14 +33,12 @@ impl Stage {
             inputs: Vec::new(),
             outputs: vec![topic.into()],
             holds_records: false,
-            combining_sink: None,
-            is_history_unknown: true,
             ordered_tasks_max: None,
         }
     }
 
     /// Creates a stand-in for the subtopology that wrote the table in `topic`, for use when its
-    /// commits cannot be followed. The table may lack any earlier version of its rows.
+    /// commits cannot be followed.
     pub fn ended_table(topic: &str) -> Self {
         Self { ordered_tasks_max: Some(usize::MAX), ..Self::ended(topic) }
     }
@@ -82,16 +76,6 @@ impl Topology {
 }
 
 impl Plan {
-    /// Returns the sink node under which subtopology `id` records a time for downstream tasks. Up
-    /// to that time, its caches may have merged several updates of a table's row into one. Returns
-    /// `None` if watermarks are off, or if the subtopology emits no table updates.
-    pub fn combining_sink(&self, id: u32) -> Option<NodeId> {
-        let subtopology = self.subtopologies.get(&id).filter(|_| self.settings.has_watermarks)?;
-        let mut stores = subtopology.stores.iter().map(|store| &self.topology.stores[*store]);
-        stores.find(|store| store.table.is_some() && store.history_reader.is_none())?;
-        subtopology.nodes.iter().copied().find(|node| !self.sink_topics[*node].is_empty())
-    }
-
     /// Returns what downstream tasks need in order to follow the progress of subtopology `id`: the
     /// group in which it commits, and its input and output topics.
     pub fn stage(&self, id: u32) -> Stage {
@@ -104,8 +88,6 @@ impl Plan {
             inputs: subtopology.sources.keys().cloned().collect(),
             outputs: outputs.into_iter().collect(),
             holds_records: self.holders(subtopology).next().is_some(),
-            combining_sink: self.combining_sink(id).map(|node| self.topology.nodes[node].name.clone()),
-            is_history_unknown: false,
             ordered_tasks_max: Some(usize::MAX),
         }
     }

@@ -118,7 +118,8 @@ impl Results {
         let texts =
             ["message", "description", "statement", "executionPlan", "topology"].map(|name| &about[name]);
         let errors = items(&about["queryErrors"]).iter().map(|error| &error["errorMessage"]);
-        let warnings = items(&entity["warnings"]).iter().map(|warning| &warning["message"]);
+        let warnings = [&about["queryNotices"], &entity["warnings"]].into_iter().flat_map(items);
+        let warnings = warnings.map(|warning| &warning["message"]);
         self.notes
             .extend(errors.chain(warnings).chain(texts).map(display_text).filter(|text| !text.is_empty()));
 

@@ -15,7 +15,7 @@ use ottla_tools::Output;
 
 use super::PromptEvent;
 use super::gate::Gate;
-use super::scan::{Offsets, Scan, merge_by_time};
+use super::scan::{Scan, merge_by_time};
 use super::select::{Kind, QueryResult, Table, cells};
 use super::server::SimulatedEnvironment;
 use super::statement::{Context, unwrap_write};
@@ -61,8 +61,6 @@ struct Push {
 struct PushQueryTask {
     query: PushQuery,
     outside: Arc<SimulatedEnvironment>,
-    /// The offset after the last record of each partition.
-    next_offsets: Offsets,
 }
 
 /// The result of feeding records to a push query: its new rows, any problems with records, and
@@ -162,10 +160,9 @@ impl Push {
             (query.clone(), cx.session.settings.clone(), cx.now.wall, cx.rng.next_u64());
         let plan = move || {
             let (outside, environment) = SimulatedEnvironment::environment(now_ms, seed);
-            PushQuery::new(&catalog, &own, &settings, &environment).map(|query| PushQueryTask {
-                query,
-                outside,
-                next_offsets: Offsets::new(),
+            PushQuery::new(&catalog, &own, &settings, &environment).map(|mut query| {
+                ottla_sql::internal::follow_topics(&mut query, false);
+                PushQueryTask { query, outside }
             })
         };
         let planned = plan()?.query;
@@ -200,10 +197,8 @@ impl Push {
             }
         }
         let PushOutput { rows, incidents, outcome } = self.task.apply((cx.now.wall, records));
-        let shown = (self.incidents..)
-            .zip(&incidents)
-            .filter(|(index, incident)| *index < INCIDENTS_MAX || incident.is_notice());
-        out.stderr.extend(shown.map(|(_, incident)| format!("{incident}\n")));
+        let shown = incidents.iter().take(INCIDENTS_MAX.saturating_sub(self.incidents));
+        out.stderr.extend(shown.map(|incident| format!("{incident}\n")));
         self.incidents += incidents.len();
         let kept = &mut Arc::make_mut(&mut self.answer.table).rows;
         for (cells, is_tombstone) in rows {
@@ -236,18 +231,7 @@ impl Deterministic for PushQueryTask {
 
     fn apply(&mut self, (now_ms, records): &Self::Input) -> PushOutput {
         let (query, mut outcome) = (&mut self.query, Ok(()));
-        let next_offsets = &mut self.next_offsets;
-        let feed = || {
-            for record in records {
-                // A transaction's marker counts as a gap too, which at worst causes a notice.
-                let next = next_offsets.insert((record.topic.clone(), record.partition), record.offset + 1);
-                if record.offset > next.unwrap_or(0) {
-                    query.note_gap(&record.topic);
-                }
-            }
-            outcome = feed_all(query, records);
-        };
-        let incidents = self.outside.run_at(*now_ms, feed);
+        let incidents = self.outside.run_at(*now_ms, || outcome = feed_all(query, records));
         let rows =
             query.take_rows().into_iter().map(|row| (cells(&row.values, query.columns()), row.is_tombstone));
         PushOutput { rows: rows.collect(), incidents, outcome: outcome.map(|()| query.is_satisfied()) }
@@ -259,7 +243,8 @@ impl Deterministic for PushQueryTask {
 fn feed_all(query: &mut PushQuery, records: &[ConsumerRecord]) -> Result<()> {
     let clock = query.clock();
     if clock.read_ahead().is_empty() {
-        return records.iter().try_for_each(|record| query.feed(record.clone()));
+        records.iter().try_for_each(|record| query.feed(record.clone()))?;
+        return query.end_backlog();
     }
     for record in records {
         let time = clock.time_of(record);

@@ -118,7 +118,6 @@ fn a_push_query_waits_for_the_query_that_fills_its_table() {
     tab.types(&["#2", "ksql", join]);
     tab.types(&["INSERT INTO people VALUES ('ada', 'Bonn');", "+10"]);
     assert!(tab.screens().contains("ADA"), "{}", tab.screens());
-    assert!(tab.screens().contains("may lack versions"), "{}", tab.screens());
     tab.types(&["PAUSE ALL;", "+2", "INSERT INTO people VALUES ('bob', 'Ulm');", "+3"]);
     assert!(tab.screens().contains("feeds a joined table and is paused"), "{}", tab.screens());
     tab.types(&["RESUME ALL;", "+20"]);

@@ -7,6 +7,7 @@ use ottla_pattern::JavaPattern;
 
 use crate::Value;
 use crate::expression::{EvaluationError, ValueResult, fail};
+use crate::functions::session::{quote_identifier, quote_literal};
 use crate::functions::{Call, Category, Function, SEQUENCES, form};
 
 const TEXT: Category = Category("STRING");
@@ -122,7 +123,7 @@ fn parts<'a>(call: &mut Call<'a>) -> Result<Vec<&'a str>, EvaluationError> {
     })
 }
 
-/// Implements PostgreSQL's `format`, whose template may use only `%s` and `%%`.
+/// Implements PostgreSQL's `format`, whose template may use `%s`, `%I`, `%L` and `%%`.
 fn format(call: &mut Call<'_>) -> ValueResult {
     let (mut text, mut letters, mut values) = (String::new(), call.text(0).chars(), 1..call.count());
     while let Some(letter) = letters.next() {
@@ -131,7 +132,15 @@ fn format(call: &mut Call<'_>) -> ValueResult {
             Some(Some('s')) if let Some(at) = values.next() => {
                 text.extend((!call.value(at).is_null()).then(|| call.postgres_text(at)));
             }
-            _ => return fail("the template takes %% and one %s for each value"),
+            Some(Some('I')) if let Some(at) = values.next() => match call.value(at).is_null() {
+                true => return fail("%I takes no NULL"),
+                false => text += &quote_identifier(&call.postgres_text(at)),
+            },
+            Some(Some('L')) if let Some(at) = values.next() => match call.value(at).is_null() {
+                true => text += "NULL",
+                false => text += &quote_literal(&call.postgres_text(at)),
+            },
+            _ => return fail("the template takes %%, and one %s, %I or %L for each value"),
         }
     }
     Ok((!call.value(0).is_null()).then_some(text).into())

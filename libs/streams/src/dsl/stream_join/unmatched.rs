@@ -118,6 +118,27 @@ impl Unmatched {
         Ok(closed)
     }
 
+    /// Removes and returns the records that lie after all punctual ones, and whose window and grace
+    /// period end before `time`.
+    pub fn take_future(self, task: &mut Task, time: i64) -> Result<Vec<(Slot, Bytes)>> {
+        let open_from = time.saturating_sub(self.windows.grace_ms);
+        let first = bytes_of(&task.punctual_time().saturating_add(1))?;
+        let mut closed = Vec::new();
+        for entry in task.stores[&self.store].range((Included(first), Unbounded), ReadDepth::Pending) {
+            let (key, list) = entry?;
+            let slot: Slot = deserialize_stored(&key)?;
+            if slot.timestamp >= open_from {
+                break;
+            }
+            if self.window_end(slot.timestamp, slot.is_left) < open_from {
+                let values = deserialize_stored::<UnmatchedValues>(list.value())?.0.into_iter();
+                closed.extend(values.map(|value| (slot.clone(), value.slice(value.len().min(1)..))));
+            }
+        }
+        closed.iter().try_for_each(|(slot, _)| self.remove(task, slot.timestamp, slot.is_left, &slot.key))?;
+        Ok(closed)
+    }
+
     /// Returns the records of a stream-stream join that found no partner and whose windows end
     /// before the time `open_from`. All are returned at once, since downstream nodes rely on the
     /// result being complete.

@@ -33,7 +33,9 @@ pub(super) fn Queries() -> Html {
                 let error = items(&query["queryErrors"]).last().map(|error| display_text(&error["errorMessage"]));
                 let error = error.map(|error| el("p", "failure", [text(error)]));
                 let statement = display_text(&query["statementText"]).split_whitespace().collect::<Vec<_>>().join(" ");
-                fragment([el("code", "", [text(statement)]), error.unwrap_or_default()])
+                let notices = items(&query["queryNotices"]).iter();
+                let notices = notices.map(|notice| el("p", "muted", [text(display_text(&notice["message"]))]));
+                fragment([el("code", "", [text(statement)]), notices.collect(), error.unwrap_or_default()])
             })
             .wide()
             .hide_on_phone()
@@ -57,6 +59,7 @@ fn name(query: &Json) -> Html {
 /// Renders a SQL query's state, such as `RUNNING`, as a badge.
 fn state(query: &Json) -> Html {
     match query["state"].as_str().unwrap_or("RUNNING") {
+        "RUNNING" if !items(&query["queryNotices"]).is_empty() => badge(Tone::Plain, t("대기 중", "WAITING")),
         state @ "RUNNING" => badge(Tone::Good, state),
         state @ "ERROR" => badge(Tone::Bad, state),
         state => badge(Tone::Plain, state),

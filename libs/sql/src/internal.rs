@@ -1,0 +1,61 @@
+//! Items that only Ottla's own crates use. They are no API, and may change in any release.
+
+use std::fmt;
+
+use ottla_streams::internal::Wait;
+
+use crate::catalog::Catalog;
+use crate::run::PushQuery;
+
+/// The reason why a persistent query is not getting on, although it has not failed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Notice {
+    /// Its records wait for the query with this id, which feeds one of its sources.
+    WaitsForQuery { id: String, is_paused: bool },
+    /// Its records wait for older ones that this topic may still deliver.
+    WaitsForTopic(String),
+    /// It waits for the cluster or the registry, for this reason.
+    Waits(String),
+}
+
+impl Notice {
+    /// Describes a wait of a query's Streams application in the terms of SQL.
+    pub fn of(wait: Wait, catalog: &Catalog, service_id: &str) -> Self {
+        match wait {
+            Wait::Upstream(group) => {
+                match catalog.queries().find(|query| query.application_id(service_id) == *group) {
+                    Some(query) => Self::WaitsForQuery { id: query.id.clone(), is_paused: query.is_paused },
+                    None => Self::Waits(format!("the group {group} has unread input")),
+                }
+            }
+            Wait::OlderRecords(topic) => Self::WaitsForTopic(topic.to_string()),
+            Wait::Obstacle(reason) => Self::Waits(reason),
+        }
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WaitsForQuery { id, is_paused: true } => {
+                write!(f, "Waits for {id}, which feeds a source and is paused. RESUME {id}; lets both go on.")
+            }
+            Self::WaitsForQuery { id, is_paused: false } => write!(
+                f,
+                "Waits for {id}, which feeds a source and has unread input. EXPLAIN {id}; shows its state."
+            ),
+            Self::WaitsForTopic(topic) => write!(
+                f,
+                "Waits for older records from {topic}. A task that writes it is behind, or is moving to another server."
+            ),
+            Self::Waits(reason) => write!(f, "Waits: {reason}"),
+        }
+    }
+}
+
+/// Declares that the caller follows the query's topics, and calls [`PushQuery::end_backlog`] whenever
+/// it has read them to their ends. `is_out_of_order` says that queries write one of them in no order
+/// of time.
+pub fn follow_topics(query: &mut PushQuery, is_out_of_order: bool) {
+    query.follow_topics(is_out_of_order);
+}

@@ -1,0 +1,33 @@
+//! Items that only Ottla's own crates use. They are no API, and may change in any release.
+
+use crate::runtime::StreamThread;
+pub use crate::runtime::waits::Wait;
+pub use crate::testing::LiveInput;
+use crate::{KStream, Serde, TopologyTest};
+
+/// Repartitions `stream` and merges a backlog by time, as [`KStream::merge_by_time`] does. Once it
+/// has caught up, it passes each record on at once.
+pub fn merge_backlog_by_time<K: Serde, V: Serde>(
+    stream: &KStream<K, V>,
+    name: &str,
+    partitions: i32,
+) -> KStream<K, V> {
+    stream.merge_in_order(name, partitions, true)
+}
+
+/// Declares that `test` follows real topics, and that [`TopologyTest::end_backlog`] is called
+/// whenever it has read them to their ends.
+pub fn follow(test: &mut TopologyTest, input: LiveInput) {
+    test.follow(input);
+}
+
+/// Returns the reasons why an instance's threads or tasks are waiting.
+#[cfg(feature = "native")]
+pub fn waits(streams: &crate::KafkaStreams) -> Vec<Wait> {
+    streams.waits()
+}
+
+/// Returns the reasons why a thread or its tasks are waiting.
+pub fn waits_of_thread(thread: &StreamThread) -> Vec<Wait> {
+    thread.waits()
+}
