@@ -21,6 +21,7 @@ const LOAD_US: u64 = 1_500_000;
 #[derive(Clone, Debug)]
 pub(super) struct Backup {
     node: i32,
+    was_only_voter: bool,
     disk: SimDisk,
 }
 
@@ -33,7 +34,9 @@ impl Scenario {
             return;
         }
         let node = one_of(rng, &self.shape.brokers);
-        self.backup = self.host(node).map(|host| Backup { node, disk: host.store.untroubled() });
+        let was_only_voter = self.node(node).is_none_or(|it| it.controller.quorum().voters().ids() == [node]);
+        self.backup =
+            self.host(node).map(|host| Backup { node, was_only_voter, disk: host.store.untroubled() });
         self.log_event(format_args!("the disks of {node} are copied"));
     }
 
@@ -170,7 +173,8 @@ impl Scenario {
     fn restore_backup(&self, node: i32, disk: &mut SimDisk) -> Option<String> {
         let backup = self.backup.as_ref()?;
         let voters = self.node(self.active_controller()?)?.controller.quorum().voters().ids();
-        if voters.contains(&node) && voters.len() < 3 {
+        // As in Kafka, a node that goes back to being the only voter elects itself beside the others.
+        if backup.was_only_voter || voters.contains(&node) && voters.len() < 3 {
             return None;
         }
         *disk = backup.disk.clone();
