@@ -99,6 +99,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
     let mut pipeline = Pipeline::new(name, node.client()?);
     let needs_node = source.is_none() || !(action.remove || choices.dry_run);
     pipeline.load(needs_node)?;
+    if action.remove && pipeline.has_other_source(source.as_ref()) {
+        pipeline.disown();
+    }
     pipeline.apply_connection_settings(source, target)?;
     if action.remove {
         remove::run(&pipeline)

@@ -127,6 +127,7 @@ class Captured(unittest.TestCase):
     def dump(self, database: Database) -> list[str]:
         """The schema, without the random key that `pg_dump` puts around it."""
         lines = self.place.run(program("pg_dump"), "--schema-only", url(database, "postgres")).splitlines()
+        self.assertIn("-- PostgreSQL database dump complete", lines)
         return [line for line in lines if "restrict " not in line]
 
     def copies_of(self, name: str, table: str = "t") -> int:

@@ -90,6 +90,8 @@ class Migrations(Captured):
         ):
             source.sql(statement)
             self.capture(source.name, "--verify")
+        # Only a copy takes the older rows' values out of `_rest`.
+        self.assertEqual(self.copies_of(source.name, "t"), 2)
         self.capture(source.name, "--remove")
 
     def test_a_copy_gives_way_to_a_migration_and_begins_again(self) -> None:

@@ -116,6 +116,7 @@ class Source(Captured):
         source = self.owned_database(TABLES)
         Database(source.port, source.name).sql('CREATE SCHEMA auth; CREATE TABLE auth."user, s" (id int)')
         has(self.capture(source.name, url(source)), "Left out", "auth.*", "The lake has 2 tables")
+        Database(source.port, source.name).sql("CREATE SCHEMA storage; CREATE TABLE storage.objects (id int)")
         has(self.capture(source.name, "--verify"), "The copy equals the source.")
         self.assertEqual(self.warnings(source.name), [])
         has(self.capture(source.name, url(source), "--tables", ".*", code=1), 'ADD TABLE ONLY "auth"')
@@ -130,17 +131,30 @@ class Source(Captured):
             CREATE PUBLICATION chosen FOR TABLE t, log, p, TABLES IN SCHEMA s;
             CREATE USER analyst REPLICATION IN ROLE pg_read_all_data""")
         source.sql(f"CREATE PUBLICATION ottla_{source.name} FOR ALL TABLES")
-        before = self.dump(source)
         has(self.capture(source.name, url(source), "--exclude", ".*mine"), "The lake has 4 tables")
         said = self.capture("chosen", url(source, "analyst"), "--publication", "chosen")
         has(said, "Left out", "public.not, mine", "The lake has 4 tables")
 
         source.sql("INSERT INTO p VALUES (1); INSERT INTO s.a VALUES (1); UPDATE t SET v = 'z'")
+        source.sql("CREATE TABLE mine (n int PRIMARY KEY); CREATE TABLE later (n int PRIMARY KEY)")
+        source.sql("ALTER PUBLICATION chosen ADD TABLE later; INSERT INTO later VALUES (1)")
+        has(self.capture("chosen", "--verify"), "public.later: 1 row", "equals the source")
+        before = self.dump(source)
         for name in (source.name, "chosen"):
             has(self.capture(name, "--verify"), "public.p: 1 row", "s.a: 1 row", "equals the source")
             self.assertEqual(self.warnings(name), [])
-            has(self.capture(name, "--remove"), "is an administrator's, and stays")
+            has(self.capture(name, "--remove"), "is an administrator's, and stays", "log stays FULL")
         self.assertEqual(self.dump(source), before)
+
+    def test_a_removal_in_a_restored_copy_spares_the_original(self) -> None:
+        source = self.owned_database(TABLES)
+        before = self.dump(source)
+        self.capture(source.name, url(source))
+        copy = self.server.database("\n".join(self.dump(source)))
+        has(self.capture(source.name, url(copy), "--remove"), "DROP PUBLICATION", "goes on")
+        self.assertEqual(self.dump(copy), before)
+        has(self.capture(source.name, "--verify"), "The copy equals the source.")
+        self.capture(source.name, "--remove")
 
     def test_the_statements_that_are_printed_are_enough(self) -> None:
         def run_printed(said: str) -> None:

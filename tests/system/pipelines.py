@@ -53,7 +53,9 @@ def program(name: str) -> str:
         "/usr/sbin",
         *map(str, sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)),
     ]
-    return os.path.realpath(shutil.which(name, path=":".join(folders)) or name)
+    found = shutil.which(name, path=":".join(folders)) or name
+    # Debian's wrapper of PostgreSQL's clients goes by the name of its link.
+    return found if os.path.realpath(found).endswith("pg_wrapper") else os.path.realpath(found)
 
 
 def struct(**fields: tuple[str | Config, object]) -> str:

@@ -22,6 +22,10 @@ const BROKER_OPTIONS: &str = "--before --client --failover --kafka-only --latenc
 pub fn bench(arguments: &[&str]) -> Outcome {
     let Some((first, rest)) = arguments.split_first() else { return broker(arguments) };
     let measure: fn(&Path, &[&str]) -> Outcome = match *first {
+        "--capture" => |binary, _| {
+            require(&[POSTGRES])?;
+            run(python_with(binary, "env", "capture_bench")?, BENCH_MAX)
+        },
         "--cluster" => cluster,
         "--connect" => |binary, rest| worker::bench(binary, rest).and_then(|()| connectors(binary, rest)),
         "--connectors" => connectors,

@@ -57,6 +57,7 @@ cargo xtask <command>
                         DuckDB and Flink; the lake beside Iceberg's sink in Java's worker
   bench --cluster [--beside BINARY] [--rounds N] [--only WORDS] [--ottla-only] [--override KEY=VALUE]
                         keyed records on three nodes with up to 3,000 partitions, beside Apache Kafka
+  bench --capture       the WAL that a capture adds under pgbench
   bench --disks         a hung disk, compaction, and a start among many segments, beside Apache Kafka
   bench --first-record  from `ottla test` to a record consumed in a group, beside Apache Kafka
   bench --last-records  `ottla tail` on a small and a large topic

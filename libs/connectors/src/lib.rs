@@ -41,10 +41,9 @@ pub mod exact_copies {
 #[cfg(feature = "native")]
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::capture::exact::removal::{Removal, drop_slot, undo_changes};
+    pub use crate::capture::exact::removal::{Removal, drop_slot, has_own_slot, undo_changes};
     pub use crate::capture::exact::setup::{
-        LeftOut, has_administrators_publication, prepare_publication, refused_guard_statement,
-        tables_of_others,
+        has_administrators_publication, names_of_others, prepare_publication, refused_guard_statement,
     };
 }
 

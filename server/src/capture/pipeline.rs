@@ -42,6 +42,8 @@ pub(super) struct Pipeline {
     pub(super) node_failure: Option<String>,
     /// The worker has the source's connector.
     pub(super) exists: bool,
+    /// The node has a capture of this name, but of another database, such as the original of a copy.
+    pub(super) is_foreign: bool,
     pub(super) source: Option<Keys>,
     /// The sink's configuration, if the copies are in a second database.
     target: Option<Keys>,
@@ -64,7 +66,7 @@ pub(super) struct CopyStatus {
 
 impl Pipeline {
     pub(super) fn new(name: String, node: RestClient) -> Self {
-        Self { name, node, node_failure: None, exists: false, source: None, target: None }
+        Self { name, node, node_failure: None, exists: false, is_foreign: false, source: None, target: None }
     }
 
     /// Loads the configurations of the capture's connectors, which need not exist yet. Fails if
@@ -107,6 +109,20 @@ impl Pipeline {
         format!("the node has no capture {}", self.name)
     }
 
+    /// Tells whether the node's capture of this name reads another database than `given`.
+    pub(super) fn has_other_source(&self, given: Option<&Keys>) -> bool {
+        let address = ["database.hostname", "database.port", "database.dbname"];
+        self.exists && given.is_some_and(|given| differs(self.source.as_ref(), given, &address))
+    }
+
+    /// Forgets the node's capture of this name, so that the command cannot touch it.
+    pub(super) fn disown(&mut self) {
+        self.is_foreign = true;
+        self.exists = false;
+        self.source = None;
+        self.target = None;
+    }
+
     /// Sets how a capture connects to its source and target databases. Fails if that would point an
     /// existing capture at another database. `None` keeps the stored settings, except that the
     /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords.
@@ -115,20 +131,11 @@ impl Pipeline {
         source: Option<Keys>,
         target: Option<Keys>,
     ) -> Result<(), String> {
-        let differs = |stored: Option<&Keys>, given: &Keys, keys: &[&str]| {
-            let address =
-                |keys: Option<&Keys>, key: &str| Some(keys?.get(key)?.split('?').next()?.to_owned());
-            keys.iter().any(|key| address(stored, key) != address(Some(given), key))
-        };
-        let of_source = ["database.hostname", "database.port", "database.dbname"];
-        if self.exists
-            && (source.as_ref().is_some_and(|given| differs(self.source.as_ref(), given, &of_source))
-                || target
-                    .as_ref()
-                    .is_some_and(|given| differs(self.target.as_ref(), given, &["connection.url"])))
-        {
+        let has_other_target =
+            target.as_ref().is_some_and(|given| differs(self.target.as_ref(), given, &["connection.url"]));
+        if self.has_other_source(source.as_ref()) || self.exists && has_other_target {
             return Err(format!(
-                "the capture {} has another source or target: choose another name, or --remove it",
+                "the capture {} has another source or target: choose another name",
                 self.name
             ));
         }
@@ -166,14 +173,6 @@ impl Pipeline {
                     .filter_map(|(key, list)| Some((key.into(), list?))),
             );
         }
-    }
-
-    /// Excludes the tables that these regular expressions match too.
-    pub(super) fn exclude(&mut self, mut patterns: Vec<String>) {
-        let Some(keys) = &mut self.source else { return };
-        let [_, excluded] = FILTERS;
-        patterns.extend(keys.remove(excluded));
-        keys.insert(excluded.to_owned(), patterns.join(","));
     }
 
     /// Counts the selected tables. Fails if `--tables` or `--exclude` has left none.
@@ -545,4 +544,10 @@ impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         Self::clear();
     }
+}
+
+/// Tells whether a connector's stored configuration has another address under one of `keys`.
+fn differs(stored: Option<&Keys>, given: &Keys, keys: &[&str]) -> bool {
+    let address = |keys: Option<&Keys>, key: &str| Some(keys?.get(key)?.split('?').next()?.to_owned());
+    keys.iter().any(|key| address(stored, key) != address(Some(given), key))
 }

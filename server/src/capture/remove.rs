@@ -1,7 +1,7 @@
 //! `--remove`.
 
 use ottla_connectors::exact_copies::Source;
-use ottla_connectors::internal::{drop_slot, undo_changes};
+use ottla_connectors::internal::{drop_slot, has_own_slot, undo_changes};
 
 use super::pipeline::{Keys, Pipeline};
 use super::print_line;
@@ -13,15 +13,18 @@ pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
     let slot = pipeline.slot();
     let Some(keys) = &pipeline.source else { return Err(pipeline.not_found_message()) };
     let again = format!("`ottla capture {} --name {name} --remove`", source_url(keys));
-    if pipeline.node_failure.is_none() {
+    if pipeline.node_failure.is_none() && !pipeline.is_foreign {
         pipeline.delete()?;
     }
 
     let dropped = Source::open(keys).and_then(|mut source| {
-        if !pipeline.exists && source.is_streamed()? {
-            return Err("a node is reading it, which --url has to name".to_owned());
+        let had_slot = has_own_slot(&mut source)?;
+        if had_slot && !pipeline.exists && source.is_streamed()? {
+            return Err(match pipeline.is_foreign {
+                true => "the node is reading it under another address, so leave SOURCE out".to_owned(),
+                false => "a node is reading it, which --url has to name".to_owned(),
+            });
         }
-        let had_slot = source.has_slot()?;
         drop_slot(&mut source)?;
         Ok((source, had_slot))
     });
@@ -38,8 +41,15 @@ pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
         print_line(&format!(
             "The capture {name} has ended, and its slot is dropped. Its copies stay as they are."
         ));
-    } else {
+    } else if pipeline.exists {
         print_line(&format!("The capture {name} has ended. The source had no slot {slot}."));
+    } else {
+        print_line(&format!(
+            "This database has no slot {slot}. pg_replication_slots lists all of the server's."
+        ));
+    }
+    if pipeline.is_foreign {
+        print_line(&format!("The node's capture {name} reads another database, and goes on."));
     }
     if !removal.done.is_empty() {
         print_line("This was run in the source:");
@@ -50,7 +60,7 @@ pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
         print_line("-- To undo the rest, an administrator can run this in the source:");
         removal.left.iter().for_each(|statement| print_line(statement));
     }
-    if let Some(why) = &pipeline.node_failure {
+    if had_slot && let Some(why) = &pipeline.node_failure {
         print_line(&format!("The node was not told ({why})."));
         print_line("If it runs again, repeat this command to delete the capture's connectors.");
     }

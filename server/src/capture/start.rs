@@ -2,8 +2,8 @@
 
 use ottla_connectors::exact_copies::{Findings, Source, Target};
 use ottla_connectors::internal::{
-    drop_slot, has_administrators_publication, prepare_publication, refused_guard_statement,
-    tables_of_others, undo_changes,
+    drop_slot, has_administrators_publication, has_own_slot, names_of_others, prepare_publication,
+    refused_guard_statement, undo_changes,
 };
 
 use super::pipeline::Pipeline;
@@ -60,7 +60,7 @@ pub(super) fn run(pipeline: &mut Pipeline, choices: &Choices) -> Result<(), Stri
     await_copies(pipeline, &mut source, target.as_mut(), &findings.notes)
 }
 
-/// Applies the options to the connector's configuration, and leaves out the tables of others.
+/// Applies the options to the connector's configuration, and names the tables of others.
 fn configure(pipeline: &mut Pipeline, choices: &Choices) -> Result<(), String> {
     pipeline.choose_tables(choices.tables.clone(), choices.exclude.clone());
     pipeline.choose_identities(choices.guard, choices.keep_replica_identity);
@@ -70,15 +70,12 @@ fn configure(pipeline: &mut Pipeline, choices: &Choices) -> Result<(), String> {
         pipeline.use_administrators_publication(&pipeline.slot())?;
     }
 
-    let is_chosen_anew = !pipeline.exists || choices.exclude.is_some();
-    if is_chosen_anew && choices.tables.is_none() {
-        let left_out = tables_of_others(&mut pipeline.open_source()?)?;
-        if !left_out.is_empty() {
-            let names = Vec::from_iter(left_out.iter().map(|tables| tables.name.as_str())).join(", ");
-            print_line(&format!("Left out, since this user cannot publish or read them: {names}"));
-            print_line("--tables includes them, and shows what an administrator has to run.");
-            pipeline.exclude(left_out.into_iter().map(|tables| tables.pattern).collect());
-        }
+    let left_out = Vec::from_iter(names_of_others(&mut pipeline.open_source()?)?).join(", ");
+    if !left_out.is_empty() {
+        print_line(&format!(
+            "Left out, since they are not published and this user cannot do that: {left_out}"
+        ));
+        print_line("--tables includes them, and shows what an administrator has to run.");
     }
     Ok(())
 }
@@ -90,6 +87,12 @@ fn check(
     source: &mut Source,
     mut target: Option<&mut Target>,
 ) -> Result<Findings, String> {
+    if source.has_slot()? && !has_own_slot(source)? {
+        return Err(format!(
+            "another database of that server has the slot {}: choose another name",
+            pipeline.slot()
+        ));
+    }
     if !pipeline.exists && pipeline.node_failure.is_none() && source.has_slot()? {
         return Err(format!(
             "the source has the slot {} already. If no other capture uses it, \

@@ -353,6 +353,10 @@ impl ExactCopies {
             all = structure::read(sql, settings, &[])?;
         }
         all.retain(|table| is_captured(table, settings));
+        let of_others = tables_of_others(&all, settings);
+        all.retain(|table| {
+            !of_others.contains(&table.oid) || self.stored.tables.contains_key(&event::topic(settings, table))
+        });
         self.writers.update(&all, sql)?;
         let mut left_out = Vec::new();
         let was_stale = std::mem::take(&mut self.stale);
@@ -667,6 +671,24 @@ fn signal_prefix(settings: &Settings) -> String {
 /// captured as a part of its table.
 fn is_captured(table: &Structure, settings: &Settings) -> bool {
     table.parent.is_none() && settings.captures(&table.schema, &table.name)
+}
+
+/// Returns the OIDs of the selected `tables` that are left out in silence, unless they are included by
+/// name: those that an administrator's publication lacks, and those of a schema in which the user can
+/// publish none, such as a hosted service's own. Returns none if no table would remain.
+fn tables_of_others(tables: &[Structure], settings: &Settings) -> BTreeSet<u32> {
+    let may_alter = !settings.has_administrators_publication();
+    let is_own = |table: &Structure| {
+        table.leaves().iter().any(|leaf| leaf.membership.is_some() || may_alter && leaf.is_owned)
+    };
+    let own_schemas = tables.iter().filter(|table| is_own(table)).map(|table| &table.schema).into_set();
+    if own_schemas.is_empty() || !settings.tables.included.is_empty() {
+        return BTreeSet::new();
+    }
+    let is_of_others = |table: &&Structure| {
+        if may_alter { !own_schemas.contains(&table.schema) } else { !is_own(table) }
+    };
+    tables.iter().filter(is_of_others).map(|table| table.oid).into_set()
 }
 
 /// Returns a digest of a table's columns, types, key and partitions, which determine its rows and

@@ -6,7 +6,9 @@ use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::{Context, Environment, Properties, properties};
 
 use super::notes::{self, EarlierIdentity, Notes};
-use super::{ID_KEY, Signal, event, guard, is_captured, publishing, removal, signal_prefix};
+use super::{
+    ID_KEY, Signal, event, guard, is_captured, publishing, removal, signal_prefix, tables_of_others,
+};
 use crate::capture::settings::Settings;
 use crate::capture::stream::MESSAGES_VERSION;
 use crate::capture::structure::{self, Structure};
@@ -116,7 +118,9 @@ impl Source {
 
     /// Lists the captured tables in the order of their names.
     pub fn tables(&mut self) -> Result<Vec<SourceTable>> {
-        let all = structure::read(&mut self.connection, &self.settings, &[]).map_err(error_message)?;
+        let mut all = self.selected_tables()?;
+        let left_out = tables_of_others(&all, &self.settings);
+        all.retain(|table| !left_out.contains(&table.oid));
         let may_alter = self.may_alter_publication()? != Some(false);
         let of_others = |table: &Structure| {
             let leaves = table.leaves().iter().filter(|leaf| !publishing::may_publish(leaf, may_alter));
@@ -133,10 +137,16 @@ impl Source {
                 .or_else(|| Some(format!("An administrator has to run {}", of_others(&structure)?))),
             structure,
         };
-        let mut tables =
-            Vec::from_iter(all.into_iter().filter(|table| is_captured(table, &self.settings)).map(table));
+        let mut tables = Vec::from_iter(all.into_iter().map(table));
         tables.sort_by(|first, second| first.name.cmp(&second.name));
         Ok(tables)
+    }
+
+    /// Reads the tables that the settings select, whoever owns them.
+    pub(super) fn selected_tables(&mut self) -> Result<Vec<Structure>> {
+        let mut all = structure::read(&mut self.connection, &self.settings, &[]).map_err(error_message)?;
+        all.retain(|table| is_captured(table, &self.settings));
+        Ok(all)
     }
 
     /// Maps a change data topic back to its PostgreSQL table, as `SCHEMA.TABLE`, if the capture's

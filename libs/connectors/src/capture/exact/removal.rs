@@ -47,14 +47,21 @@ struct FullTable<'a> {
     users: Vec<&'a Publication>,
 }
 
+/// Tells whether the capture's slot exists, and belongs to this database. A slot's name is unique in
+/// the whole server, where a restored copy may lie beside the original.
+pub fn has_own_slot(Source { connection, settings }: &mut Source) -> Result<bool> {
+    let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database()";
+    let found = connection.rows::<0>(sql, &[settings.config.string("slot.name")]);
+    Ok(!found.map_err(error_message)?.is_empty())
+}
+
 /// Drops the capture's replication slot, if it exists.
 pub fn drop_slot(source: &mut Source) -> Result<()> {
-    let Source { connection, settings } = source;
-    let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database()";
-    let name = settings.config.string("slot.name");
-    if connection.rows::<0>(sql, &[name]).map_err(error_message)?.is_empty() {
+    if !has_own_slot(source)? {
         return Ok(());
     }
+    let Source { connection, settings } = source;
+    let name = settings.config.string("slot.name");
     connection.command("SET statement_timeout = '30s'").map_err(error_message)?;
     // The server may not have noticed yet that the connector has gone.
     let release = "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = $1";
@@ -82,7 +89,8 @@ fn undo(Source { connection, settings }: &mut Source) -> database::Result<Remova
     for leaf in tables.iter().filter(|table| table.identity == 'f') {
         let earlier = match &own.origin {
             Origin::Capture(notes) if !is_administrators => notes.find(leaf, Some(own.oid)).cloned(),
-            _ if is_administrators && settings.identities.is_empty() => None,
+            // Without the guard, only a table without a key has become `FULL`.
+            _ if is_administrators && settings.identities.is_empty() && !leaf.keys.is_empty() => None,
             _ => {
                 let mut captured = tables.iter().filter(|table| is_captured(table, settings));
                 let is_own = captured.any(|table| table.leaves().iter().any(|other| other.oid == leaf.oid));

@@ -2,19 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::inspection::{INSUFFICIENT_PRIVILEGE, Result, Source, SourceTable, error_message};
-use super::notes::{self, Origin};
-use super::{guard, publishing};
+use ottla_base::tree::IntoTree as _;
 
-/// Tables that a capture leaves out unless `--tables` asks for them.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub struct LeftOut {
-    /// `SCHEMA.TABLE`, or `SCHEMA.*`.
-    pub name: String,
-    /// The regular expression for `table.exclude.list`.
-    pub pattern: String,
-}
+use super::inspection::{INSUFFICIENT_PRIVILEGE, Result, Source, error_message};
+use super::notes::{self, Origin};
+use super::{guard, publishing, tables_of_others};
+use crate::capture::structure::Structure;
 
 /// Tells whether the capture's publication exists, and no capture has made it.
 pub fn has_administrators_publication(source: &mut Source) -> Result<bool> {
@@ -22,50 +15,17 @@ pub fn has_administrators_publication(source: &mut Source) -> Result<bool> {
     Ok(found.is_some_and(|publication| matches!(publication.origin, Origin::Administrator)))
 }
 
-/// Lists the schemas of which the user can capture no table, such as a hosted service's own, and
-/// the tables that an administrator's publication lacks. Lists none if no table would remain.
-pub fn tables_of_others(source: &mut Source) -> Result<Vec<LeftOut>> {
-    let may_alter = source.may_alter_publication()? != Some(false);
-    let tables = source.tables()?;
-    let is_publishable = |table: &SourceTable| {
-        let mut leaves = table.structure.leaves().iter();
-        leaves.all(|leaf| leaf.membership.is_some() || publishing::may_publish(leaf, may_alter))
+/// Names the tables that the capture leaves out unless `--tables` asks for them, as `SCHEMA.TABLE`,
+/// or as `SCHEMA.*` if that is all of a schema's.
+pub fn names_of_others(source: &mut Source) -> Result<BTreeSet<String>> {
+    let tables = source.selected_tables()?;
+    let oids = tables_of_others(&tables, &source.settings);
+    let (left_out, own): (Vec<_>, Vec<_>) = tables.iter().partition(|table| oids.contains(&table.oid));
+    let name = |table: &Structure| match own.iter().any(|other| other.schema == table.schema) {
+        true => table.full_name(),
+        false => format!("{}.*", table.schema),
     };
-    let own = tables.iter().filter(|table| table.structure.is_readable && is_publishable(table));
-    let own_schemas = Vec::from_iter(own.map(|table| &table.structure.schema));
-    if own_schemas.is_empty() {
-        return Ok(Vec::new());
-    }
-
-    let mut left_out = BTreeSet::new();
-    for table in &tables {
-        let schema = &table.structure.schema;
-        if !own_schemas.contains(&schema) {
-            left_out.insert(LeftOut {
-                name: format!("{schema}.*"),
-                pattern: format!(r"{}\..*", literal(schema)),
-            });
-        } else if source.settings.has_administrators_publication() && !is_publishable(table) {
-            left_out.insert(LeftOut { name: table.name.clone(), pattern: literal(&table.name) });
-        }
-    }
-    Ok(Vec::from_iter(left_out))
-}
-
-/// Returns the regular expression that matches only `name`. Table filters otherwise ignore case.
-fn literal(name: &str) -> String {
-    let mut pattern = String::from("(?-i)");
-    for letter in name.chars() {
-        match letter {
-            '.' => pattern.push_str(r"\."),
-            '_' => pattern.push(letter),
-            _ if letter.is_ascii() && !letter.is_ascii_alphanumeric() => {
-                pattern.push_str(&format!(r"\x{:02x}", u32::from(letter)));
-            }
-            _ => pattern.push(letter),
-        }
-    }
-    pattern
+    Ok(left_out.into_iter().map(name).into_set())
 }
 
 /// Returns the statement that creates the event triggers, if they are missing and the user may not

@@ -55,6 +55,10 @@ struct Details {
     /// The digest of the labels and attributes in its type, and the highest OID of a label.
     #[serde(skip_serializing_if = "Option::is_none")]
     parts: Option<(String, u32)>,
+    /// Its name, if a lake may have no column of that name. The values are then in `_rest`, and only
+    /// a copy takes them out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    odd_name: Option<String>,
 }
 
 /// The place of each column in a row of the stream, by the column's number.
@@ -104,7 +108,11 @@ impl Shape {
         };
         // A row without a key is known by all its values.
         let has_dropped = before.types.iter().zip(&self.types).any(|(before, now)| before != now);
+        let keeps_odd_names = before.details.iter().all(|(number, details)| {
+            details.odd_name.is_none() || details.odd_name == self.details(*number).odd_name
+        });
         before.leaves == leaves_digest(table, empty_leaves)
+            && keeps_odd_names
             && before.is_uniform
             && self.is_uniform
             && self.keeps_key(before)
@@ -205,8 +213,23 @@ impl Details {
             is_unlogged: !is_logged,
             size: if column.type_oid == NUMERIC { numeric_size(column.modifier) } else { None },
             parts: type_parts(table, column.number, u32::MAX),
+            odd_name: has_odd_name(column, table).then(|| column.name.clone()),
         }
     }
+}
+
+/// Tells whether a lake may reserve the column's name, or confuse it with that of another column.
+fn has_odd_name(column: &Attribute, table: &Structure) -> bool {
+    let name = column.name.to_lowercase();
+    let is_inside =
+        |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
+    let is_confusable = |other: &Attribute| {
+        let other = other.name.to_lowercase();
+        other == name || is_inside(&other, &name) || is_inside(&name, &other)
+    };
+    name.starts_with('_')
+        || name.contains(char::is_control)
+        || table.columns.iter().any(|other| other.number != column.number && is_confusable(other))
 }
 
 /// Returns the digest of the labels and attributes in a column's type, without the labels that are
