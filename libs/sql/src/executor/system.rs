@@ -75,6 +75,7 @@ impl<H: Host> Executor<'_, H> {
             "schemata" | "pg_database" | "pg_roles" => {
                 vec![vec![("rolname", query.facts.user.as_str().into())]]
             }
+            "pg_user" => vec![vec![("usename", query.facts.user.as_str().into())]],
             "pg_namespace" => SessionFacts::SCHEMAS
                 .map(|(id, name)| vec![("oid", id.into()), ("nspname", name.into())])
                 .into(),

@@ -64,6 +64,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function("PG_TOTAL_RELATION_SIZE", NO_NUMBER), function("PG_DATABASE_SIZE", NO_NUMBER),
     function("PG_TABLE_IS_VISIBLE", YES), function("PG_TYPE_IS_VISIBLE", YES), function("PG_COLLATION_IS_VISIBLE", YES),
     function("PG_FUNCTION_IS_VISIBLE", YES), function("PG_RELATION_IS_PUBLISHABLE", NO), function("PG_IS_IN_RECOVERY", NO),
+    function("PG_IS_WAL_REPLAY_PAUSED", NO),
     function("HAS_TABLE_PRIVILEGE", MAY_READ), function("HAS_SCHEMA_PRIVILEGE", MAY_READ),
     function("HAS_DATABASE_PRIVILEGE", MAY_READ), function("HAS_ANY_COLUMN_PRIVILEGE", MAY_READ),
     function("CURRENT_SCHEMA", &[form("-> STRING", |_| Ok(SessionFacts::SCHEMAS[0].1.into()))]),

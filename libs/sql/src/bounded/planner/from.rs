@@ -185,7 +185,9 @@ impl Planner<'_> {
             (ty, Some((name, _))) if name.contains("_ARRAY_ELEMENTS") => {
                 vec![(self.in_dialect_case("VALUE"), ty)]
             }
-            (Type::Struct(fields), Some((name, _))) if name.contains("_EACH") => {
+            (Type::Struct(fields), Some((name, _)))
+                if name.contains("_EACH") || name == "PG_GET_KEYWORDS" =>
+            {
                 fields.into_iter().map(|(name, ty)| (self.in_dialect_case(&name), ty)).collect()
             }
             (ty, _) => vec![(qualifier.text.clone(), ty)],

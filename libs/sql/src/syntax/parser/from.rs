@@ -88,6 +88,10 @@ impl Parser<'_> {
             Origin::Block { block: self.subquery()?, is_lateral }
         } else if self.is_bounded && self.is(0, "(") {
             return Err(Error::not_built("A join in parentheses on the right of another").at(self.span()));
+        } else if self.is_bounded && self.eat_all(&["PG_SHOW_ALL_SETTINGS", "(", ")"]) {
+            // pgAdmin reads the view `pg_settings` by the function behind it.
+            relation.name = Name::new("PG_SETTINGS");
+            self.resolve_relation(&relation)
         } else if self.is_bounded && self.is(if self.at_schema_qualifier() { 3 } else { 1 }, "(") {
             self.skip_schema();
             relation.name = self.name()?;
