@@ -116,6 +116,8 @@ class Ec2(unittest.TestCase):
         (place.path / "terraform.tfvars").write_text(
             'binary_url = "file:///srv/ottla"\nclients = ["203.0.113.7/32"]\n'
         )
+        # The parameter's first value, as in main.tf.
+        (place.path / "parameter").write_text("none")
         self.device = self.disk("disk")
 
     def disk(self, name: str) -> str:

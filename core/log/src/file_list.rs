@@ -103,6 +103,7 @@ fn fits(listed: &BTreeMap<String, u64>, entries: &[Entry], recovery_point: i64) 
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::file_names::{LOG_START_FILE, TXN_INDEX_SUFFIX};

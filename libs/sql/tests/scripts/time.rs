@@ -525,7 +525,7 @@ fn a_backlog_keeps_its_order_through_stateless_queries() {
         let (mut site, start) = site(&[]);
         site.streams(&["s"], 3, "");
         let write = |site: &mut Site| {
-            (0..300).for_each(|i| site.write(event("s", i % 3, [0, i, start + i * MINUTE])))
+            (0..300).for_each(|i| site.write(event("s", i % 3, [0, i, start + i * MINUTE])));
         };
         if !is_paused {
             write(&mut site);

@@ -261,7 +261,9 @@ fn a_push_query_that_cannot_wait_for_a_derived_table_says_so_once() {
 fn a_push_query_with_a_set_cache_gives_one_row_for_what_it_has_read() {
     for (cache, counts) in [(None, vec![1, 2, 3]), (Some("0"), vec![1, 2, 3]), (Some("10000000"), vec![3])] {
         let mut session = sales();
-        cache.inspect(|bytes| _ = session.settings.set("cache.max.bytes.buffering", bytes).unwrap());
+        if let Some(bytes) = cache {
+            session.settings.set("cache.max.bytes.buffering", bytes).unwrap();
+        }
         let mut push = push(&session, "SELECT COUNT(*) FROM sales GROUP BY item EMIT CHANGES");
         follow_topics(&mut push, false);
         (0..3)

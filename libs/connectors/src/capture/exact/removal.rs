@@ -185,7 +185,7 @@ fn find_users<'a>(
 fn hand_over(table: &FullTable<'_>, connection: &mut Connection) -> database::Result<bool> {
     for user in &table.users {
         if notes::update(&user.name, connection, &|notes, oid| {
-            notes.add(table.leaf, &table.earlier, Some(oid))
+            notes.add(table.leaf, &table.earlier, Some(oid));
         })? {
             return Ok(true);
         }
