@@ -34,30 +34,23 @@ class Polls(Pipelines):
         cls.addClassCleanup(cls.server.stop)
         cls.server.database("CREATE USER poller")
 
-    def poll(
-        self, source: Database | MariaDb, mode: str, config: Config | None = None
-    ) -> str:
+    def poll(self, source: Database | MariaDb, mode: str, config: Config | None = None) -> str:
         name, jdbc = next(NAMES), source.jdbc("Source")
         own = {
-            "connection.url": str(jdbc["connection.url"]).split("?")[0]
-            + "?user=poller",
+            "connection.url": str(jdbc["connection.url"]).split("?")[0] + "?user=poller",
             "mode": mode,
             "incrementing.column.name": "id",
             "timestamp.column.name": "at",
             "poll.interval.ms": 100,
             "topic.prefix": name,
         }
-        return self.worker.put(
-            name, {**jdbc, **PLAIN_JSON, **own, **(config or {"table.whitelist": "a"})}
-        )
+        return self.worker.put(name, {**jdbc, **PLAIN_JSON, **own, **(config or {"table.whitelist": "a"})})
 
     def ids(self, topic: str) -> list[int]:
         return [json.loads(text)["id"] for text in texts(self.node, topic)]
 
     def begin(self, source: Database, statement: str) -> psycopg.Connection[Any]:
-        session = psycopg.connect(
-            f"host=127.0.0.1 port={source.port} user=postgres dbname={source.name}"
-        )
+        session = psycopg.connect(f"host=127.0.0.1 port={source.port} user=postgres dbname={source.name}")
         self.addCleanup(session.close)
         session.execute(statement)
         return session
