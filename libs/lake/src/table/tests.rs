@@ -357,6 +357,8 @@ async fn current_rows_say_that_they_may_have_missed_records_or_tombstones() {
     let cases = [
         (Retention { record_ms: Some(DAY_MS), tombstone_ms: None }, 5, 6, true),
         (compacted, 5, 6, false),
+        // A transaction's marker leaves a gap of one offset.
+        (compacted, 0, 7, false),
         (compacted, 0, 9, true),
         (Retention { tombstone_ms: Some(DAY_MS), ..compacted }, 0, 9, false),
     ];
@@ -366,6 +368,9 @@ async fn current_rows_say_that_they_may_have_missed_records_or_tombstones() {
             let mut writer = TopicTables::open(&scene.home, "orders", latest(), None).await.unwrap();
             writer.resume("id", &[start], retention).unwrap();
             tokio::time::sleep(Duration::from_millis(5)).await;
+            if offset == 9 {
+                writer.note_compaction();
+            }
             writer.write(&[keyed(offset, "key", Some("{}"))]).await.unwrap().unwrap();
             writer.commit().await.unwrap();
         }
