@@ -9,6 +9,7 @@ use crate::run::PushQuery;
 
 /// The reason why a persistent query is not getting on, although it has not failed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Notice {
     /// Its records wait for the query with this id, which feeds one of its sources.
     WaitsForQuery { id: String, is_paused: bool },
@@ -53,9 +54,9 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Declares that the caller follows the query's topics, and calls [`PushQuery::end_backlog`] whenever
-/// it has read them to their ends. `is_out_of_order` says that queries write one of them in no order
-/// of time.
+/// Declares that the caller follows the query's topics, and calls [`PushQuery::end_backlog`]
+/// whenever it has read them to their ends. `is_out_of_order` says that queries write one of them
+/// in no order of time.
 pub fn follow_topics(query: &mut PushQuery, is_out_of_order: bool) {
     query.follow_topics(is_out_of_order);
 }

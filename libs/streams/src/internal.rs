@@ -3,7 +3,7 @@
 use crate::runtime::StreamThread;
 pub use crate::runtime::waits::Wait;
 pub use crate::testing::LiveInput;
-use crate::{KStream, Serde, TopologyTest};
+use crate::{KStream, Serde, Topology, TopologyTest};
 
 /// Repartitions `stream` and merges a backlog by time, as [`KStream::merge_by_time`] does. Once it
 /// has caught up, it passes each record on at once.
@@ -13,6 +13,11 @@ pub fn merge_backlog_by_time<K: Serde, V: Serde>(
     partitions: i32,
 ) -> KStream<K, V> {
     stream.merge_in_order(name, partitions, true)
+}
+
+/// Declares that the changes of the topology's tables reach no one, whatever nodes follow them.
+pub fn declare_only_stores(topology: &mut Topology) {
+    topology.only_fills_stores = true;
 }
 
 /// Declares that `test` follows real topics, and that [`TopologyTest::end_backlog`] is called

@@ -42,7 +42,8 @@ pub(super) struct Pipeline {
     pub(super) node_failure: Option<String>,
     /// The worker has the source's connector.
     pub(super) exists: bool,
-    /// The node has a capture of this name, but of another database, such as the original of a copy.
+    /// The node has a capture of this name, but of another database, such as the original of a
+    /// copy.
     pub(super) is_foreign: bool,
     pub(super) source: Option<Keys>,
     /// The sink's configuration, if the copies are in a second database.

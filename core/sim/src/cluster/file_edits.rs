@@ -173,7 +173,8 @@ impl Scenario {
     fn restore_backup(&self, node: i32, disk: &mut SimDisk) -> Option<String> {
         let backup = self.backup.as_ref()?;
         let voters = self.node(self.active_controller()?)?.controller.quorum().voters().ids();
-        // As in Kafka, a node that goes back to being the only voter elects itself beside the others.
+        // As in Kafka, a node that goes back to being the only voter elects itself beside the
+        // others.
         if backup.was_only_voter || voters.contains(&node) && voters.len() < 3 {
             return None;
         }

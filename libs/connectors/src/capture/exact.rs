@@ -673,9 +673,9 @@ fn is_captured(table: &Structure, settings: &Settings) -> bool {
     table.parent.is_none() && settings.captures(&table.schema, &table.name)
 }
 
-/// Returns the OIDs of the selected `tables` that are left out in silence, unless they are included by
-/// name: those that an administrator's publication lacks, and those of a schema in which the user can
-/// publish none, such as a hosted service's own. Returns none if no table would remain.
+/// Returns the OIDs of the selected `tables` that are left out in silence, unless they are included
+/// by name: those that an administrator's publication lacks, and those of a schema in which the
+/// user can publish none, such as a hosted service's own. Returns none if no table would remain.
 fn tables_of_others(tables: &[Structure], settings: &Settings) -> BTreeSet<u32> {
     let may_alter = !settings.has_administrators_publication();
     let is_own = |table: &Structure| {

@@ -105,6 +105,9 @@ impl Job {
         if plan.kind == SourceKind::Table {
             topology.declare_table_topic(&query.sink.topic);
         }
+        if query.purpose == Purpose::Keep {
+            ottla_streams::internal::declare_only_stores(&mut topology);
+        }
         if let Some(&widest) = query.partitions.iter().max() {
             topology.fix_partitions(widest);
         }

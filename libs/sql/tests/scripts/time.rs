@@ -1,5 +1,6 @@
 //! Windows and joins behind other queries, behind other operators, and with odd clocks.
 
+use ottla_client::ProducerRecord;
 use ottla_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 
@@ -617,4 +618,23 @@ fn a_lookup_table_whose_topic_is_created_again_is_read_again() {
         site.until_rows("SELECT k, m FROM j WHERE n = 2", &[[1, 2], [2, 2]]);
         assert_silence(&mut site);
     }
+}
+
+#[test]
+fn a_source_table_whose_topic_is_created_again_has_only_the_new_rows() {
+    let (mut site, _) = site(&[]);
+    let id = site.run(
+        "CREATE SOURCE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS=3)",
+    );
+    for count in [9, 1] {
+        for key in 0..count {
+            let row = ProducerRecord::new("r", r#"{"m":1}"#).with_key(key.to_string());
+            site.write(row.with_partition(key as i32 % 3));
+        }
+        site.until(|site| (site.stored(0, &id) != Some(count)).then(|| format!("not {count} rows")));
+        let topic_names = vec!["r".into()];
+        site.request((5, 5), DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() });
+        site.create_topic("r", 3, &[]);
+    }
+    assert_silence(&mut site);
 }

@@ -149,7 +149,7 @@ impl KafkaStreams {
 
     /// Returns the reasons why this instance's threads or tasks are waiting.
     pub(crate) fn waits(&self) -> Vec<crate::internal::Wait> {
-        self.workers.iter().flat_map(|worker| worker.lock().waits()).collect()
+        self.workers.iter().flat_map(|worker| crate::internal::waits_of_thread(&worker.lock())).collect()
     }
 
     /// Returns access to the state store partitions that this instance holds, for interactive

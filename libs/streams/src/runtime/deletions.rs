@@ -179,8 +179,9 @@ impl GapSearch {
     }
 }
 
-/// Tells the task that it reads an input from its start, if that input fills a lookup table. Returns
-/// whether it does. `is_replacement` says that an older topic is known to have had its name.
+/// Tells the task that it reads an input from its start, if that input fills a lookup table.
+/// Returns whether it does. `is_replacement` says that an older topic is known to have had its
+/// name.
 pub(super) fn expect_load(task: &mut Task, input: usize, is_replacement: bool) -> bool {
     let Queue { source, topic_id, committed, .. } = task.inputs.queues[input];
     let Some(store) = task.plan.lookup_store(source) else { return false };

@@ -89,7 +89,7 @@ impl StreamThread {
                 let partition = &queue.partition.clone();
                 let (topic, index) = partition;
                 match gaps.iter().find(|gap| gap.partition == *partition) {
-                    // The consumer's metadata was older than the task's, and it has read nothing yet.
+                    // The consumer's metadata was older than the task's, and it has read nothing.
                     Some(Gap { cause: GapCause::Recreated(id), .. }) if *id == queue.topic_id => {
                         self.consumer.add_partition(
                             now,

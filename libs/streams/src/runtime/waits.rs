@@ -8,6 +8,7 @@ use super::StreamThread;
 const STALL_MS_MIN: i64 = 5_000;
 
 /// A reason why records wait.
+// Exhaustive: it is no API, and SQL must describe each reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
     /// The application with this group feeds an input, and has not committed all of its own input.

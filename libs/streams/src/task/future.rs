@@ -34,9 +34,9 @@ impl FutureWindows {
         self.last.is_some()
     }
 
-    /// Takes the time by which windows are due, if there is one. A time counts once it `has_settled`
-    /// and no record with an earlier time has followed, since it may come from a clock that is
-    /// faster still.
+    /// Takes the time by which windows are due, if there is one. A time counts once it
+    /// `has_settled` and no record with an earlier time has followed, since it may come from a
+    /// clock that is faster still.
     pub fn take_time(&mut self, now: Instant, has_settled: impl Fn(Instant) -> bool) -> Option<i64> {
         let last = self.last?;
         if has_settled(last.since) {

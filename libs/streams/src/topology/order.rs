@@ -205,8 +205,8 @@ impl Writer {
 }
 
 impl Plan {
-    /// Returns the store that the table `source` fills, if that is all which its records change. The
-    /// table can then be loaded again, since no result has to be taken back.
+    /// Returns the store that the table `source` fills, if that is all which its records change.
+    /// The table can then be loaded again, since no result has to be taken back.
     pub fn lookup_store(&self, source: NodeId) -> Option<LookupStore> {
         self.topology.nodes[source].source().filter(|source| source.is_table)?;
         let mut stores = Vec::new();
@@ -228,7 +228,9 @@ impl Plan {
             [topic] if is_joined => Some((topic.clone(), (*self.repartition_topics.get(topic)?)?)),
             _ => return None,
         };
-        self.topology.nodes[node].timing.replaces_rows.then_some(LookupStore { id, is_joined, repartition })
+        let table = &self.topology.nodes[node];
+        let is_last = table.children.is_empty() || self.topology.only_fills_stores;
+        (table.timing.replaces_rows && is_last).then_some(LookupStore { id, is_joined, repartition })
     }
 }
 

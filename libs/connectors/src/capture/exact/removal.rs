@@ -47,8 +47,8 @@ struct FullTable<'a> {
     users: Vec<&'a Publication>,
 }
 
-/// Tells whether the capture's slot exists, and belongs to this database. A slot's name is unique in
-/// the whole server, where a restored copy may lie beside the original.
+/// Tells whether the capture's slot exists, and belongs to this database. A slot's name is unique
+/// in the whole server, where a restored copy may lie beside the original.
 pub fn has_own_slot(Source { connection, settings }: &mut Source) -> Result<bool> {
     let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database()";
     let found = connection.rows::<0>(sql, &[settings.config.string("slot.name")]);

@@ -55,8 +55,8 @@ struct Details {
     /// The digest of the labels and attributes in its type, and the highest OID of a label.
     #[serde(skip_serializing_if = "Option::is_none")]
     parts: Option<(String, u32)>,
-    /// Its name, if a lake may have no column of that name. The values are then in `_rest`, and only
-    /// a copy takes them out.
+    /// Its name, if a lake may have no column of that name. The values are then in `_rest`, and
+    /// only a copy takes them out.
     #[serde(skip_serializing_if = "Option::is_none")]
     odd_name: Option<String>,
 }
