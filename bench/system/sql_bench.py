@@ -298,6 +298,7 @@ class Site:
             for row in consumer.consume(1_000, 0.001):
                 delays.append((time.monotonic_ns() - json.loads(row.value())["N"]) / 1e6)
             assert time.monotonic() - began < 10 * DELAY_SECONDS, "rows are missing"
+        producer.flush()
         consumer.close()
         return delays
 
