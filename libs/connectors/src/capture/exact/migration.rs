@@ -21,7 +21,7 @@ use crate::postgres::Connection;
 #[derive(Serialize, Deserialize)]
 pub(super) struct EarlierShape {
     shape: Shape,
-    /// Those migrations have committed before this.
+    /// The LSN before which all migrations since `shape` have committed.
     pub(super) end_lsn: u64,
 }
 
