@@ -344,7 +344,14 @@ async fn read_requests(
         if graceful_close.should_close(|| frames.is_empty() && session.may_part()) {
             return flush_before_close(outbox).await;
         }
-        if outbox.bytes() > UNSENT_BYTES_MAX && !outbox.drain_in_time().await {
+
+        // While memory is used up, a client has to take its responses before it may ask for more.
+        let unsent_max = if memory.is_used_up() {
+            0
+        } else {
+            UNSENT_BYTES_MAX
+        };
+        if outbox.bytes() > unsent_max && !outbox.drain_in_time().await {
             return;
         }
 
@@ -357,7 +364,7 @@ async fn read_requests(
             continue;
         }
 
-        if memory.is_used_up() && (frames.wants_memory() || outbox.bytes() > 0) {
+        if memory.is_used_up() && frames.wants_memory() {
             tokio::select! {
                 () = memory.available() => {}
                 () = outbox.stuck() => if !outbox.drain_in_time().await { return },
@@ -407,6 +414,7 @@ async fn read_requests(
         let since = frames.charge().map(Charge::since);
         tokio::select! {
             biased;
+            () = outbox.stuck() => if !outbox.drain_in_time().await { return },
             read = frames.fill(&mut read) => match read {
                 Ok(0) => break,
                 Ok(_) => {
@@ -418,7 +426,6 @@ async fn read_requests(
                     break;
                 }
             },
-            () = outbox.stuck() => if !outbox.drain_in_time().await { return },
             () = wait_for_memory_pressure(since, memory) => {
                 tracing::info!(target: "kafka.network", %host, "closing the connection of a client whose request does not end");
                 return;
