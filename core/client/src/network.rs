@@ -755,11 +755,16 @@ impl Network {
     /// Returns the time at which [`Network::tick`] is due.
     #[inline]
     pub fn deadline(&self) -> Option<Instant> {
+        debug_assert_eq!(self.deadline, self.earliest_deadline());
         self.deadline
     }
 
+    fn earliest_deadline(&self) -> Option<Instant> {
+        self.links.values().filter_map(Link::deadline).min()
+    }
+
     fn update_deadline(&mut self) {
-        self.deadline = self.links.values().filter_map(Link::deadline).min();
+        self.deadline = self.earliest_deadline();
     }
 
     /// Closes every link. Pending requests get no reply.
