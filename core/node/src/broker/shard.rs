@@ -3,7 +3,7 @@
 mod cold_reads;
 mod directories;
 #[cfg(test)]
-pub(super) mod fixture;
+pub(crate) mod fixture;
 mod health;
 mod internal_requests;
 mod journaling;

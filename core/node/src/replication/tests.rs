@@ -16,11 +16,12 @@ use ottla_protocol::records::metadata::{
 use self::cluster::{Cluster, ID, directory, registration, unchanged};
 use super::fetcher::{FetchPosition, Fetcher, ReplicaIdentity};
 use crate::broker::log_dirs::LogDirState;
+use crate::broker::shard::fixture::{consumer, fetch_part};
 use crate::config::BrokerConfig;
 use crate::metadata::topics::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 use crate::partition::api::{
     DataRequest, DataResponse, DeleteRecordsPart, Fetched, Isolation, ListOffsetsPart, Place,
-    Reader, WatchPart,
+    Reader,
 };
 
 fn cluster() -> Cluster {
@@ -32,35 +33,13 @@ fn with_min_isr() -> Cluster {
     Cluster::new(|config| config.topic_defaults.min_insync_replicas = 2)
 }
 
-fn consumer() -> Reader {
-    Reader {
-        isolation: Isolation::ReadUncommitted,
-        replica: None,
-        leader_only: false,
-        place: None,
-        is_peer: false,
-    }
-}
-
-fn part(fetch_offset: i64) -> WatchPart {
-    WatchPart {
-        index: 0,
-        partition: ID,
-        fetch_offset,
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        log_start_offset: -1,
-        max_bytes: 1 << 20,
-    }
-}
-
 fn read(
     cluster: &mut Cluster,
     broker: i32,
     offset: i64,
     reader: Reader,
 ) -> Result<Fetched<MemoryStore>, ErrorCode> {
-    let parts = vec![part(offset)];
+    let parts = vec![fetch_part(ID, offset, 1 << 20)];
     let number = cluster.ask(
         broker,
         DataRequest::Read {

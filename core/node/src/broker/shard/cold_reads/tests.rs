@@ -180,12 +180,17 @@ impl Filled<'_, '_> {
     }
 }
 
+fn response(effect: Effect<CachedDisk>) -> Option<DataResponse<CachedDisk>> {
+    match effect {
+        Effect::Tell(Message::Connection(_, ConnectionEvent::Shard { response, .. })) => {
+            Some(response)
+        }
+        _ => None,
+    }
+}
+
 fn size_read(effect: Effect<CachedDisk>) -> Option<Result<u64, ErrorCode>> {
-    let Effect::Tell(Message::Connection(_, ConnectionEvent::Shard { response, .. })) = effect
-    else {
-        return None;
-    };
-    let DataResponse::Read(mut parts) = response else {
+    let DataResponse::Read(mut parts) = response(effect)? else {
         return None;
     };
     let (_, read) = parts.pop()?;
@@ -206,6 +211,25 @@ fn a_read_of_evicted_records_never_makes_its_shard_wait_for_the_disk() {
             }
         });
     }
+}
+
+#[test]
+fn a_watch_of_evicted_records_leaves_the_fetch_to_its_minimum_bytes() {
+    with_records(|mut filled| {
+        filled.cx.store.cached = Some(Vec::new());
+        filled.begin_fetch(&[100]);
+
+        let watched = |effect| match response(effect)? {
+            DataResponse::Watched(mut parts) => parts.pop(),
+            _ => None,
+        };
+        let (_, readable) = filled.cx.effects.drain().find_map(watched).unwrap();
+        let readable = readable.unwrap();
+        assert!(!readable.at_once);
+        // Too low a count would delay a consumer that has enough to read.
+        assert!(readable.bytes >= (RECORDS - 100) as u64 * RECORD_BYTES as u64);
+        assert_eq!(filled.cx.store.waits, 0);
+    });
 }
 
 #[test]
