@@ -182,6 +182,7 @@ impl<S: LogStore> Log<S> {
     pub fn flushed_up_to(&mut self, up_to: i64, generation: u32) {
         if generation == self.generation {
             self.recovery_point = self.recovery_point.max(up_to.min(self.log_end_offset));
+            self.has_unsynced_truncation = false;
         }
         debug_assert!(
             self.recovery_point <= self.log_end_offset,

@@ -43,6 +43,12 @@ pub fn check_offsets<S: LogStore>(
     }
 }
 
+/// Tells whether a power loss could still bring truncated records back. They would then lie beside
+/// those of later appends.
+pub fn has_unsynced_truncation<S: LogStore>(log: &Log<S>) -> bool {
+    log.has_unsynced_truncation
+}
+
 /// Returns the offset after the read that has left this hint.
 pub fn hinted_offset(hint: &ReadHint) -> i64 {
     hint.offset

@@ -70,6 +70,7 @@ mod tiered;
 pub mod time_index;
 mod truncation;
 pub mod txn_index;
+mod unsettled;
 
 pub use append::{AppendBatch, LogAppendInfo};
 pub use config::LogConfig;

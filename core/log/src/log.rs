@@ -16,12 +16,13 @@ use ottla_base::time::{Instant, Now, Timestamp};
 
 use super::LogConfig;
 use super::error::LogError;
-use super::file_names::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, UNSETTLED_FILE};
+use super::file_names::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 use super::leader_epochs::LeaderEpochs;
 use super::producer_state::ProducerState;
 use super::read::ReadHintCache;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
+use super::unsettled::UnsettledMarker;
 use crate::crc::{CrcAlgorithm, checksum};
 
 /// One replica of a partition on disk: its segments, offsets, leader epochs and producer state.
@@ -56,9 +57,10 @@ pub struct Log<S: LogStore> {
     /// True if a full flush is due because files were cut or rebuilt, or may have been before an
     /// unclean stop. Until that sync, a power loss can bring removed bytes back.
     pub(super) unsettled: bool,
-    /// The highest checkpointed recovery point that may no longer be true. While this is set, a
-    /// marker file tells the next recovery not to trust the checkpoint.
-    pub(super) unsettled_below: Option<i64>,
+    /// Set while a marker file tells the next recovery not to trust the checkpoint.
+    pub(super) unsettled_marker: Option<UnsettledMarker>,
+    /// True from a truncation within a segment until the next sync has completed.
+    pub(super) has_unsynced_truncation: bool,
     pub(super) epochs: LeaderEpochs,
     pub(super) producers: ProducerState,
     /// The time of the last producer expiry, and the log end offset at that time. Initially the
@@ -319,36 +321,6 @@ impl<S: LogStore> Log<S> {
             }
         }
         Ok(())
-    }
-
-    /// Makes the next recovery distrust the recovery point `checkpointed`, by creating a marker
-    /// file. Call it before changing data that is already synced. Otherwise, after the process is
-    /// killed, recovery could treat changes that are only in the page cache as durable.
-    pub(super) fn invalidate_recovery_point(
-        &mut self,
-        store: &mut S,
-        checkpointed: i64,
-    ) -> Result<(), LogError> {
-        self.unsettled = true;
-        self.unsettled_below = self.unsettled_below.max(Some(checkpointed));
-        match store.create(&self.path(UNSETTLED_FILE)) {
-            Ok(_) | Err(StoreError::AlreadyExists) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Lets recovery trust the checkpointed recovery point again, once the log is synced up to that
-    /// point. It does so by removing the marker file `UNSETTLED_FILE`. Call it after a successful
-    /// sync.
-    pub fn settle(&mut self, store: &mut S) -> Result<(), LogError> {
-        if self
-            .unsettled_below
-            .take_if(|below| *below <= self.recovery_point)
-            .is_none()
-        {
-            return Ok(());
-        }
-        Ok(self.remove_file(store, UNSETTLED_FILE)?)
     }
 
     /// Returns the active segment, which is the last one and receives appends.

@@ -98,6 +98,8 @@ pub struct Truncation {
 pub struct Recovery<S: LogStore> {
     log: Log<S>,
     options: OpenLog,
+    /// The checkpoint's recovery point. That of `options` is lower if the log was truncated since.
+    checkpointed: i64,
     report: RecoveryReport,
     /// For each segment: whether it is read whole.
     whole: Vec<bool>,
@@ -262,12 +264,11 @@ impl<S: LogStore> Recovery<S> {
     /// `offset` and in all later ones. Returns `false`, since the recovery is not finished.
     fn restart_with_checks(&mut self, store: &mut S, offset: i64) -> Result<bool, LogError> {
         self.log.mark_damaged(store, offset)?;
-        let mut restarted = Self::start_tiered(
-            store,
-            self.started,
-            self.options.clone(),
-            self.log.is_tiered,
-        )?;
+        let options = OpenLog {
+            recovery_point: self.checkpointed,
+            ..self.options.clone()
+        };
+        let mut restarted = Self::start_tiered(store, self.started, options, self.log.is_tiered)?;
         restarted.set_cleaned_up_to(self.log.cleaned_up_to);
         restarted.lost_segments = std::mem::take(&mut self.lost_segments);
 
@@ -314,8 +315,9 @@ impl<S: LogStore> Recovery<S> {
         if log.log_end_offset < self.options.log_start_offset {
             // The files end before the known log start offset, so none of their records may be
             // read.
-            log.invalidate_recovery_point(store, self.options.recovery_point)?;
-            log.truncate_fully_and_start_at(store, now, self.options.log_start_offset)?;
+            let start = self.options.log_start_offset;
+            log.invalidate_recovery_point(store, self.checkpointed, Some(start))?;
+            log.truncate_fully_and_start_at(store, now, start)?;
         }
 
         let log_end_offset = log.log_end_offset;

@@ -233,7 +233,7 @@ impl<S: LogStore> Log<S> {
         producers: ProducerState,
     ) -> Result<(), LogError> {
         let offset = producers.map_end_offset();
-        self.delete_all(store, now)?;
+        self.delete_all(store, now, offset)?;
         self.reset_end_offset(offset);
         self.is_tiered = true;
         self.high_watermark = offset;

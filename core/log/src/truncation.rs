@@ -45,8 +45,10 @@ impl<S: LogStore> Log<S> {
             log.safe_truncation_offset(store, offset)
         })?;
         if offset < self.recovery_point {
-            self.invalidate_recovery_point(store, self.recovery_point)?;
+            self.invalidate_recovery_point(store, self.recovery_point, Some(offset))?;
         }
+        self.unsettled = true;
+        self.has_unsynced_truncation = true;
 
         let keep = self
             .segments
@@ -153,7 +155,7 @@ impl<S: LogStore> Log<S> {
         now: Now,
         offset: i64,
     ) -> Result<(), LogError> {
-        self.delete_all(store, now)?;
+        self.delete_all(store, now, offset)?;
         self.segments
             .push(Segment::create(store, &self.dir, offset, now.wall)?);
         self.log_start_offset = offset;
@@ -166,9 +168,14 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Deletes all segments and producer snapshots.
-    pub(super) fn delete_all(&mut self, store: &mut S, now: Now) -> Result<(), LogError> {
-        self.invalidate_recovery_point(store, self.recovery_point)?;
+    /// Deletes all segments and producer snapshots of a log that will go on at `next_offset`.
+    pub(super) fn delete_all(
+        &mut self,
+        store: &mut S,
+        now: Now,
+        next_offset: i64,
+    ) -> Result<(), LogError> {
+        self.invalidate_recovery_point(store, self.recovery_point, Some(next_offset))?;
         let deleted: Vec<_> = self
             .segments
             .drain(..)

@@ -14,6 +14,11 @@ pub fn durable_end<S: LogStore>(replica: &Partition<S>) -> i64 {
     replica.durable_end()
 }
 
+/// Tells whether a replica will truncate a part of its log as soon as it knows a leader.
+pub fn has_doubtful_records<S: LogStore>(replica: &Partition<S>) -> bool {
+    replica.has_doubtful_records()
+}
+
 /// Returns the path and the data of each znode in which ZooKeeper's clients see this metadata.
 pub fn znodes(metadata: &Published) -> Vec<(String, Bytes)> {
     let changes = kafka_tree::changes(None, metadata).into_iter();

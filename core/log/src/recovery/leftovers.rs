@@ -2,12 +2,12 @@
 
 use ottla_base::planted::{Mutation, Planted};
 
+use super::OpenLog;
 use crate::error::LogError;
-use crate::file_names::{
-    self, CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, UNSETTLED_FILE,
-};
+use crate::file_names::{self, CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX};
 use crate::store::{Entry, LogStore};
 use crate::swap;
+use crate::unsettled::UnsettledMarker;
 
 /// The result of removing leftover files from a partition's directory during recovery: the files
 /// that remain, and any signs of an interrupted earlier run.
@@ -19,32 +19,31 @@ pub(super) struct DirectoryState {
     pub has_changed: bool,
     /// True if an earlier run was interrupted while it changed the log's set of files.
     pub was_interrupted: bool,
-    /// True if the marker file says that an earlier cut or index rebuild may not be synced.
-    pub is_unsettled: bool,
+    /// The marker file that says that an earlier cut or index rebuild may not be synced.
+    pub unsettled_marker: Option<UnsettledMarker>,
 }
 
-/// Removes the files left in `dir` by an interrupted segment deletion or compaction, and index
+/// Removes the files left in a log by an interrupted segment deletion or compaction, and index
 /// files that have no `.log` file. Returns the remaining files, and whether anything changed.
-/// `planted` lets a simulation inject a bug.
 pub(super) fn remove_leftovers<S: LogStore>(
     store: &mut S,
-    dir: &str,
-    planted: Planted,
+    options: &OpenLog,
 ) -> Result<DirectoryState, LogError> {
+    let (dir, planted) = (&options.dir, options.config.planted);
     inject_swap_bug(store, dir, planted)?;
     let has_swapped = swap::finish(store, dir)?;
     let mut found = DirectoryState {
         entries: Vec::new(),
         has_changed: has_swapped,
         was_interrupted: has_swapped,
-        is_unsettled: false,
+        unsettled_marker: None,
     };
     let entries = store.list(dir)?;
     let bases = offsets(&entries, LOG_SUFFIX);
 
     for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
-        if entry.name == UNSETTLED_FILE {
-            found.is_unsettled = true;
+        if let Some(marker) = UnsettledMarker::from_name(&entry.name, options.recovery_point) {
+            found.unsettled_marker = Some(marker);
             found.was_interrupted = true;
             continue;
         }

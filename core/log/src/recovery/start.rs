@@ -5,7 +5,8 @@ use ottla_base::time::Now;
 
 use super::outcomes::TransactionOutcomes;
 use super::{
-    OpenLog, Recovery, RecoveryReport, ToleratedDamage, believed, leftovers, overlaps, short_files,
+    OpenLog, Recovery, RecoveryReport, ToleratedDamage, believed, ignore_no_space, leftovers,
+    overlaps, short_files,
 };
 use crate::checkpoint;
 use crate::damage::abort_checksums;
@@ -44,8 +45,9 @@ impl<S: LogStore> Recovery<S> {
             entries,
             has_changed,
             was_interrupted,
-            is_unsettled,
-        } = leftovers::remove_leftovers(store, &dir, options.config.planted)?;
+            unsettled_marker,
+        } = leftovers::remove_leftovers(store, &options)?;
+        let is_unsettled = unsettled_marker.is_some();
         let (epochs, epochs_broken) = believed::load_epochs(store, &dir, options.clean_shutdown)?;
         let has_file = |name| entries.iter().any(|entry| entry.name == name);
         let FoundSegments {
@@ -54,7 +56,6 @@ impl<S: LogStore> Recovery<S> {
         } = open_segments(store, now, &options, &entries)?;
 
         // A segment that another one supersedes is set aside, and recovery begins again without it.
-
         let files = overlaps::Files {
             options: &options,
             entries: &entries,
@@ -75,6 +76,15 @@ impl<S: LogStore> Recovery<S> {
             return Ok(recovery);
         }
 
+        // The checkpoint may be from before a truncation, unless a clean stop has written it.
+        let checkpointed = options.recovery_point;
+        if let Some(lowered) = unsettled_marker.and_then(|marker| marker.recovery_point)
+            && !(options.clean_shutdown
+                && believed::ends_at_recovery_point(store, &mut segments, &options)?)
+        {
+            options.recovery_point = checkpointed.min(lowered);
+        }
+
         let mut checked_from = None;
         if has_file(DAMAGED_FILE) {
             let damaged_from = read_offset_file(store, &dir, DAMAGED_FILE)?;
@@ -84,7 +94,7 @@ impl<S: LogStore> Recovery<S> {
         }
 
         let compacted_below = if has_file(COMPACTED_FILE) {
-            read_offset_file(store, &dir, COMPACTED_FILE)?
+            read_compacted_below(store, &dir, &segments)?
         } else {
             0
         };
@@ -200,14 +210,15 @@ impl<S: LogStore> Recovery<S> {
             epochs_unwritten: None,
             rolled: has_crashed && has_just_rolled,
             unsettled: (has_crashed && !is_believed) || has_rebuilt_indexes,
-            unsettled_below: is_unsettled.then_some(options.recovery_point),
+            unsettled_marker,
+            has_unsynced_truncation: false,
         };
 
         if has_file(OFFSET_CHECKSUMS_FILE) {
             log.load_offset_checksums(store)?;
         }
         if has_rebuilt_indexes {
-            log.invalidate_recovery_point(store, options.recovery_point)?;
+            log.invalidate_recovery_point(store, checkpointed, None)?;
         }
 
         let next_offset = log.local_log_start_offset();
@@ -238,6 +249,7 @@ impl<S: LogStore> Recovery<S> {
             superseded: Vec::new(),
             log,
             options,
+            checkpointed,
             report,
             whole,
             producers,
@@ -341,6 +353,23 @@ fn index_of_segment<F>(segments: &[Segment<F>], offset: i64) -> usize {
 fn read_offset_file<S: LogStore>(store: &mut S, dir: &str, name: &str) -> Result<i64, LogError> {
     let offset = checkpoint::read_offset(store, &format!("{dir}/{name}"))?;
     Ok(offset.unwrap_or(0))
+}
+
+/// Reads the offset below which compaction may have left gaps. The file is replaced without a sync,
+/// so a power loss may empty it, although earlier gaps are durable. Then any segment may follow one.
+fn read_compacted_below<S: LogStore>(
+    store: &mut S,
+    dir: &str,
+    segments: &[Segment<S::File>],
+) -> Result<i64, LogError> {
+    let path = format!("{dir}/{COMPACTED_FILE}");
+    if let Some(offset) = checkpoint::read_offset(store, &path)? {
+        return Ok(offset);
+    }
+
+    let offset = segments.last().map_or(0, |last| last.base_offset);
+    ignore_no_space(checkpoint::write_offset(store, &path, offset).map_err(LogError::from))?;
+    Ok(offset)
 }
 
 /// Loads the producer snapshot from which log recovery starts: the newest before any segment that

@@ -347,7 +347,7 @@ impl<S: LogStore> Recovery<S> {
         reason: String,
     ) -> Result<(), LogError> {
         self.log
-            .invalidate_recovery_point(store, self.options.recovery_point)?;
+            .invalidate_recovery_point(store, self.checkpointed, None)?;
         let Some(segment) = self.log.segments.get_mut(self.current) else {
             return Ok(());
         };

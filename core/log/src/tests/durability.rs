@@ -84,17 +84,27 @@ impl Replica {
     /// Returns the log as it is recovered after each of several power losses, with its current
     /// recovery point in the checkpoint.
     fn after_power_losses(&self) -> impl Iterator<Item = Log<SimDisk>> {
-        (0..SEEDS).map(|seed| {
+        self.after_power_losses_with(self.log.recovery_point())
+            .map(|(_, log)| log)
+    }
+
+    /// Returns the disk and the log after each power loss, with this checkpointed recovery point.
+    fn after_power_losses_with(
+        &self,
+        recovery_point: i64,
+    ) -> impl Iterator<Item = (SimDisk, Log<SimDisk>)> {
+        (0..SEEDS).map(move |seed| {
             let mut disk = self.disk.untroubled();
             disk.power_loss(&mut Rng::from_seed(seed));
             let options = OpenLog {
-                recovery_point: self.log.recovery_point(),
+                recovery_point,
                 ..options(self.log.config().clone())
             };
             let mut recovery =
                 Recovery::start_tiered(&mut disk, now(0), options, self.log.is_tiered()).unwrap();
             while !recovery.step(&mut disk, u64::MAX).unwrap() {}
-            recovery.finish(&mut disk, now(0)).unwrap().0
+            let (log, _) = recovery.finish(&mut disk, now(0)).unwrap();
+            (disk, log)
         })
     }
 }
@@ -146,6 +156,50 @@ fn records_that_were_truncated_at_the_recovery_point_do_not_return_after_a_flush
 
     for log in replica.after_power_losses() {
         assert_eq!(log.log_end_offset(), 1);
+    }
+}
+
+#[test]
+fn a_checkpoint_from_before_a_truncation_does_not_cover_the_records_after_it() {
+    let mut replica = Replica::new(small());
+    (0..12).for_each(|_| replica.append(0, &batch(1, 200, 0)));
+    replica.flush();
+    let checkpointed = replica.log.recovery_point();
+
+    replica.truncate_to(1);
+    replica.flush();
+    (0..15).for_each(|_| replica.append(1, &batch(1, 200, 0)));
+
+    for (mut disk, mut log) in replica.after_power_losses_with(checkpointed) {
+        for offset in 0..log.log_end_offset() {
+            let read = log.read(&mut disk, offset, 1, FetchIsolation::LogEnd, true, None);
+            let bytes = disk.read_slice(&read.unwrap().records.unwrap()).unwrap();
+            let batch = Batch::read(&bytes).unwrap();
+            assert_eq!((batch.base_offset, batch.check_crc()), (offset, Ok(())));
+        }
+    }
+}
+
+#[test]
+fn synced_gaps_stay_explained_while_a_later_one_is_noted() {
+    let mut replica = Replica::new(small());
+    let copy = |replica: &mut Replica, base_offset| {
+        let options = BatchOptions {
+            base_offset,
+            partition_leader_epoch: 0,
+            ..BatchOptions::default()
+        };
+        let batch = batch_of(options, 1, 900, 0);
+        let Replica { disk, log } = replica;
+        log.append_as_follower(disk, now(0), 0, batch.bytes())
+            .unwrap();
+    };
+    copy(&mut replica, 10);
+    replica.flush();
+    copy(&mut replica, 20);
+
+    for (_, log) in replica.after_power_losses_with(0) {
+        assert!(log.log_end_offset() > 10);
     }
 }
 

@@ -156,6 +156,7 @@ fn run(seed: u64) {
                     .plan_flush(&mut store, now(clock), FlushScope::All)
                     .unwrap();
                 log.flushed(&plan);
+                log.settle(&mut store).unwrap();
             }
             15 => log.tick(&mut store, now(clock)).unwrap(),
             16..18 => {
@@ -163,6 +164,7 @@ fn run(seed: u64) {
                 if clean {
                     let plan = log.close(&mut store, now(clock)).unwrap();
                     log.flushed(&plan);
+                    log.settle(&mut store).unwrap();
                 }
 
                 let mut options = options(small());

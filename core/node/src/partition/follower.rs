@@ -17,6 +17,7 @@
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
 use ottla_log::file_names::stray_dir;
+use ottla_log::internal::has_unsynced_truncation;
 use ottla_log::{LogError, LogStore};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::Uuid;
@@ -98,12 +99,21 @@ impl<S: LogStore> Partition<S> {
         is_new_epoch
     }
 
+    /// Tells whether the follower's next fetch has to wait for a sync of its appends or truncation.
+    pub(crate) fn awaits_sync(&self) -> bool {
+        self.unsynced().is_some() || has_unsynced_truncation(&self.log)
+    }
+
+    pub(crate) fn has_doubtful_records(&self) -> bool {
+        self.doubtful_from.is_some()
+    }
+
     /// Returns the position of the follower's next fetch, or `None` if it is not following, has
     /// failed or has a full disk. It is also `None` while a required sync is pending, because a
     /// fetch acknowledges all records below its offset.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_following = matches!(self.role, Role::Follower) && self.check_writable().is_ok();
-        if !is_following || self.unsynced().is_some() {
+        if !is_following || self.awaits_sync() {
             return None;
         }
 

@@ -29,6 +29,7 @@ use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
+use ottla_log::internal::has_unsynced_truncation;
 use ottla_log::producer_state::Marker;
 use ottla_log::record::{BatchRules, Compression, CompressionType, TimestampType};
 use ottla_log::{
@@ -299,10 +300,11 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Checks that the replica can take writes. It cannot if it has failed or its disk is full.
-    /// Writes are also refused while its stale entries in the log directory's write-ahead journal
-    /// have yet to be invalidated.
+    /// After a truncation, writes also wait for the log's sync and for the release of its stale
+    /// entries in the journal.
     fn check_writable(&self) -> Result<(), ErrorCode> {
-        if self.has_room && !self.has_stale_journal_entries() {
+        let is_truncating = has_unsynced_truncation(&self.log) || self.has_stale_journal_entries();
+        if self.has_room && !is_truncating {
             self.check_serving()
         } else {
             Err(ErrorCode::KafkaStorageError)

@@ -301,6 +301,28 @@ fn what_only_a_lost_leader_had_is_truncated() {
 }
 
 #[test]
+fn a_follower_copies_on_as_soon_as_its_truncation_is_synced() {
+    let mut cluster = cluster();
+    cluster.produce(1, -1, 10);
+    cluster.settle();
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    cluster.produce(1, 1, 20);
+    cluster.elect(2, &[2, 3]);
+    cluster.produce(2, -1, 30);
+    cluster.produce(2, -1, 30);
+
+    cluster.hold_syncs(1);
+    cluster.cut.clear();
+    cluster.advance(2_000);
+    assert_eq!(cluster.ends(1).0, 1);
+
+    cluster.release_syncs();
+    cluster.settle();
+    assert_eq!(cluster.ends(1).0, 3);
+}
+
+#[test]
 fn a_leader_that_missed_an_epoch_forgets_where_its_followers_ended() {
     let mut cluster = cluster();
     cluster.cut(1, 3);

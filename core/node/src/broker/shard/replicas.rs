@@ -752,7 +752,7 @@ impl<S: LogStore> Shard<S> {
                 fetcher.went_well(id);
                 self.replicas
                     .choose_fetcher_by_size(now, id, data.records.len());
-                if partition.unsynced().is_some()
+                if partition.awaits_sync()
                     && let Some(fetcher) = self.replicas.fetcher_of(id)
                 {
                     fetcher.await_sync(
