@@ -4,6 +4,7 @@ use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::broker::Node;
+use ottla_node::internal::has_doubtful_records;
 use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
@@ -312,12 +313,15 @@ impl Scenario {
         let found = self
             .replicas()
             .find(|(id, replica)| *id == node && replica.name() == name);
-        let Some((_, replica)) = found.filter(|(_, replica)| !replica.log().needs_repair()) else {
+        let Some((_, replica)) = found else {
             return;
         };
         let Some(history) = self.model.histories.get(&replica.id()) else {
             return;
         };
+        if replica.log().needs_repair() || has_doubtful_records(replica) {
+            return;
+        }
 
         let stable = replica.log().last_stable_offset();
         let end = replica.log_end_offset();

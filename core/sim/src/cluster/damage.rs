@@ -4,6 +4,7 @@
 //! records, so a sound copy always remains.
 
 use bytes::Bytes;
+use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;
 use ottla_base::tree::{BTreeSet, IntoTree as _};
 use ottla_log::record::{BATCH_HEADER_SIZE, batches};
@@ -24,6 +25,8 @@ pub(super) const REPAIR_US: u64 = 10_000_000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Damage {
     flips: Vec<BitFlip>,
+    /// The partitions that have a damaged or lost object.
+    pub with_bad_objects: BTreeSet<TopicIdPartition>,
     /// A fault that awaits the next upload, and the objects that existed before it.
     next_upload: Option<(Fault, BTreeSet<Uuid>)>,
 }
@@ -262,6 +265,7 @@ impl Scenario {
             self.world.remote.segments.insert(object, Some(files));
         }
 
+        self.damage.with_bad_objects.insert(id);
         let name = self.model.histories[&id].name.clone();
         self.log_event(format_args!(
             "{fault:?}: {object}, from offset {offset} of {name}"

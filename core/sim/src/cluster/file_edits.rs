@@ -160,8 +160,10 @@ impl Scenario {
         let count = 1 + self.rng.below(log.segments().len() as u64 - 1) as usize;
         let start = log.segments()[count].base_offset;
 
-        // An open transaction or an uncommitted record is not old.
-        if start > log.last_stable_offset() {
+        // An open transaction or an uncommitted record is not old. And a leader needs its own
+        // segments to replace a bad object.
+        if start > log.last_stable_offset() || self.damage.with_bad_objects.contains(&replica.id())
+        {
             return None;
         }
         for segment in &log.segments()[..count] {
