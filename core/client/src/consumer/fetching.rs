@@ -135,11 +135,15 @@ impl Consumer {
                 ..FetchPartition::default()
             };
 
-            match topics.last_mut().filter(|last| last.topic == *topic) {
+            // While a topic is replaced, some of its positions may still be in the deleted one.
+            let topic_id = self.topic_id(place).unwrap_or_default();
+            let is_same =
+                |last: &&mut FetchTopic| last.topic == *topic && last.topic_id == topic_id;
+            match topics.last_mut().filter(is_same) {
                 Some(last) => last.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: topic.clone(),
-                    topic_id: self.topic_id(place).unwrap_or_default(),
+                    topic_id,
                     partitions: vec![entry],
                 }),
             }
@@ -217,7 +221,9 @@ impl Consumer {
                     .cluster()
                     .leader_epoch(&partition.0, partition.1);
                 let is_current = |position: &&Position| {
-                    position.validated_epoch >= epoch && position.fetch == Some(*from)
+                    position.validated_epoch >= epoch
+                        && position.fetch == Some(*from)
+                        && (!topic.topic.is_empty() || position.topic_id == Some(topic.topic_id))
                 };
                 let Some(position) = self.positions.get(partition).filter(is_current) else {
                     continue;
