@@ -9,6 +9,7 @@ use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
+use super::fault::Fault;
 use super::model::{Entry, Fate, read_batches};
 use super::promises::Promise;
 use super::protocols::check_owners;
@@ -67,8 +68,14 @@ impl Scenario {
         for (_, node, event) in self.world.take_traces() {
             match &event {
                 TraceEvent::MetadataPublished { .. } => self.observe_metadata(node),
-                TraceEvent::HighWatermarkAdvanced { partition, .. }
-                | TraceEvent::LogStartOffsetAdvanced { partition, .. } => {
+                TraceEvent::HighWatermarkAdvanced {
+                    partition,
+                    high_watermark,
+                } => {
+                    self.observe_offsets(node, |replica| replica.name() == partition);
+                    self.excuse_deleted_commits(node, partition, *high_watermark);
+                }
+                TraceEvent::LogStartOffsetAdvanced { partition, .. } => {
                     self.observe_offsets(node, |replica| replica.name() == partition);
                 }
                 TraceEvent::PartitionServed { partition, .. } => {
@@ -88,6 +95,29 @@ impl Scenario {
             }
         }
         self.check_durable_ends();
+    }
+
+    /// Accepts any record below `end` in a deleted topic, if the model could not read it. After a
+    /// stall a shard may commit records and delete their replica in the same step.
+    fn excuse_deleted_commits(&mut self, node: i32, name: &TopicPartition, end: i64) {
+        let has_commits = |replica: &Partition<SimDisk>| {
+            replica.name() == name && replica.high_watermark() >= end
+        };
+        if !self.plan.may_meet(Fault::DiskStalled)
+            || self
+                .node(node)
+                .into_iter()
+                .flat_map(partitions)
+                .any(has_commits)
+        {
+            return;
+        }
+
+        for history in self.model.histories.values_mut() {
+            if history.name == *name && self.model.deleted_topics.contains(&history.id.topic_id) {
+                (history.end()..end).for_each(|offset| history.add_hole(offset));
+            }
+        }
     }
 
     /// Updates the model from a node's published metadata, and runs the checks on leaders, moves

@@ -7,6 +7,7 @@ use ottla_log::file_names::{
 };
 use ottla_log::store::SyncTarget;
 use ottla_log::{LogStore as _, Segment};
+use ottla_node::partition::Partition;
 
 use super::checkers::partitions;
 use super::fault::Fault;
@@ -121,9 +122,19 @@ impl Scenario {
     /// Adds the backup's files that the partitions' folders lack, as a second `rsync` without
     /// `--delete` leaves them.
     fn add_older_files(&self, disk: &mut SimDisk, log_dirs: &[String]) -> Option<String> {
-        let mut older = self.backup.as_ref()?.disk.readable();
+        let backup = self.backup.as_ref()?;
+        let mut older = backup.disk.readable();
+        let mut folders = partition_folders(&mut older, log_dirs);
+
+        // An older segment would hide remote records until the next retention check.
+        for log in partitions(self.host(backup.node)?.last_node()?).map(Partition::log) {
+            if log.local_log_start_offset() > log.log_start_offset() {
+                folders.retain(|folder| folder != log.dir());
+            }
+        }
+
         let mut added = Vec::new();
-        for folder in partition_folders(&mut older, log_dirs) {
+        for folder in folders {
             disk.create_dir(&folder).ok()?;
             // Earlier releases list no files at a stop. Only a deleted topic's files need the list.
             if self.model.deleted_topics.is_empty() {

@@ -290,11 +290,13 @@ impl Model {
             read_batches(replica, disk, next)
         };
         for entry in found.iter().flat_map(entries) {
+            next = self.skip_hole(replica, next..entry.offset.min(high_watermark));
             if entry.offset == next && next < high_watermark {
                 self.commit(id, entry, promises);
                 next += 1;
             }
         }
+        next = self.skip_hole(replica, next..high_watermark);
 
         promises.check(Checker::LogsAreSound, next == high_watermark, || {
             format!(
@@ -303,6 +305,21 @@ impl Model {
             )
         });
         true
+    }
+
+    /// Returns the offset after `missing` if a power loss may have taken these uncommitted records
+    /// from the end of a compacted log's segment, and else its start. A leader keeps such a hole.
+    fn skip_hole(&mut self, replica: &Partition<SimDisk>, missing: Range<i64>) -> i64 {
+        let mut segments = replica.log().segments().iter();
+        if !missing.is_empty()
+            && segments.any(|segment| segment.base_offset == missing.end)
+            && let Some(history) = self.histories.get_mut(&replica.id())
+            && history.policy.compacts
+        {
+            missing.clone().for_each(|offset| history.add_hole(offset));
+            return missing.end;
+        }
+        missing.start
     }
 
     /// Tells the simulation's reference model which transactions committed or aborted, by reading

@@ -27,7 +27,8 @@ pub struct History {
     pub deleted_below: BTreeMap<i32, i64>,
     /// The offsets of the batches that were damaged on one replica.
     pub damaged: BTreeSet<i64>,
-    /// The offsets whose records the only broker has lost. Later records may have taken them.
+    /// The offsets whose records were lost, or deleted before the model saw them. Later records
+    /// may have taken them.
     pub lost: Vec<Range<i64>>,
     /// The offsets of lost records that later records have outlived.
     pub holes: BTreeSet<i64>,
@@ -231,8 +232,8 @@ impl History {
         self.index_keys();
     }
 
-    /// Forgets the record at `offset`, which may be the next one, and keeps those after it. The
-    /// history must have no transactions.
+    /// Forgets the record at `offset`, which may be the next one, and keeps those after it. Unless
+    /// it is the next one, the history must have no transactions.
     pub fn add_hole(&mut self, offset: i64) {
         if !self.holes.insert(offset) {
             return;
@@ -241,8 +242,9 @@ impl History {
         self.lost.push(offset..offset + 1);
         if offset == self.end() {
             self.entries.push(Entry::unseen(offset));
+        } else {
+            self.index_keys();
         }
-        self.index_keys();
     }
 
     fn index_keys(&mut self) {
