@@ -2,7 +2,7 @@
 
 pub use crate::file_list::{set_unlisted_aside, write as write_file_list};
 pub use crate::foreign_files::{foreign_files, spare_foreign_files};
-pub use crate::recovery::overlaps::{has_overlap, superseded_segments};
+pub use crate::recovery::overlaps::{has_overlap, superseded_segments, sync_set_aside};
 use crate::{FetchDataInfo, Log, LogError, LogStore, ReadHint, StoreError, reserve};
 
 /// Frees half of a full disk's reserve of `bytes`. The other half is for the node's next start,

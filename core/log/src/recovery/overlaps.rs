@@ -50,7 +50,7 @@ impl<F: Clone> Files<'_, F> {
     /// Returns the segments that the cleaner has merged away, by a current list of the segments.
     /// If all their records were deleted, they overlap nothing.
     fn unlisted<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Vec<i64>, LogError> {
-        if !self.options.config.compact || !self.has_file(file_names::SEGMENT_LIST_FILE) {
+        if !self.has_file(file_names::SEGMENT_LIST_FILE) {
             return Ok(Vec::new());
         }
 
@@ -183,6 +183,13 @@ impl<F: Clone> Files<'_, F> {
 /// Returns the new names of the segments that a recovery's start has set aside.
 pub fn superseded_segments<S: LogStore>(recovery: &Recovery<S>) -> &[String] {
     &recovery.superseded
+}
+
+/// Makes a sync due for a log from which segments were set aside. After a power loss they would be
+/// back, without the clean stop that has proved them outdated.
+pub fn sync_set_aside<S: LogStore>(recovery: &mut Recovery<S>) {
+    recovery.log.directory_changed = true;
+    recovery.log.unsettled = true;
 }
 
 /// Tells whether two segments in a partition's folder have the same offsets.

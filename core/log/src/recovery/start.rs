@@ -72,7 +72,7 @@ impl<S: LogStore> Recovery<S> {
             drop(segments);
             let mut recovery = Self::start_tiered(store, now, options, is_tiered)?;
             recovery.superseded.splice(..0, superseded);
-            recovery.log.directory_changed = true;
+            overlaps::sync_set_aside(&mut recovery);
             return Ok(recovery);
         }
 
@@ -356,7 +356,7 @@ fn read_offset_file<S: LogStore>(store: &mut S, dir: &str, name: &str) -> Result
 }
 
 /// Reads the offset below which compaction may have left gaps. The file is replaced without a sync,
-/// so a power loss may empty it, although earlier gaps are durable. Then any segment may follow one.
+/// so a power loss may empty it although earlier gaps are durable. Any segment may then follow one.
 fn read_compacted_below<S: LogStore>(
     store: &mut S,
     dir: &str,

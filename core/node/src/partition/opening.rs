@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
-use ottla_log::internal::{foreign_files, set_unlisted_aside, superseded_segments};
+use ottla_log::internal::{foreign_files, set_unlisted_aside, superseded_segments, sync_set_aside};
 use ottla_log::{
     LogError, LogStore, OpenLog, Recovery, StoreError, file_names, log_start, partition_metadata,
 };
@@ -103,6 +103,9 @@ impl<S: LogStore> Opening<S> {
             )));
         }
 
+        if !outdated.is_empty() {
+            sync_set_aside(&mut recovery);
+        }
         recovery.keep_unsynced_damage();
         recovery.set_cleaned_up_to(cleaned_up_to);
         let durable_start = if syncs_first && !clean_shutdown {
