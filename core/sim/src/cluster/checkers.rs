@@ -103,18 +103,16 @@ impl Scenario {
         let has_commits = |replica: &Partition<SimDisk>| {
             replica.name() == name && replica.high_watermark() >= end
         };
-        if !self.plan.may_meet(Fault::DiskStalled)
-            || self
-                .node(node)
-                .into_iter()
-                .flat_map(partitions)
-                .any(has_commits)
-        {
+        let is_seen = |running| partitions(running).any(has_commits);
+        if !self.plan.may_meet(Fault::DiskStalled) || self.node(node).is_some_and(is_seen) {
             return;
         }
 
-        for history in self.model.histories.values_mut() {
-            if history.name == *name && self.model.deleted_topics.contains(&history.id.topic_id) {
+        for id in Vec::from_iter(self.model.histories.keys().copied()) {
+            if self.registration(id).is_none()
+                && let Some(history) = self.model.histories.get_mut(&id)
+                && history.name == *name
+            {
                 (history.end()..end).for_each(|offset| history.add_hole(offset));
             }
         }
@@ -441,6 +439,7 @@ impl Scenario {
     /// that, its ISR must be large enough and all its members running.
     fn is_available(&self) -> bool {
         let is_awake = |node: &i32| self.is_up(*node) && !self.world.is_paused(*node);
+        let is_stalled = |node: &i32| self.node(*node).is_some_and(Node::is_stalled);
         let can_commit = |known: &PartitionRegistration| {
             let needed = known
                 .replicas
@@ -450,6 +449,7 @@ impl Scenario {
         };
         self.network_heals_at_us.is_none()
             && self.bad_disks.is_empty()
+            && !self.shape.brokers.iter().any(is_stalled)
             && self.registrations().all(can_commit)
     }
 

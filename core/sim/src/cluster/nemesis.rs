@@ -373,6 +373,12 @@ impl Scenario {
                 return members.clone().count() > 0 && members.all(is_whole);
             }
 
+            // A leader that has died may have added this node to the ISR just before.
+            let has_lost_leader = partition.leader >= 0 && !is_whole(&partition.leader);
+            if loses_records && has_lost_leader && partition.replicas.contains(&id) {
+                return false;
+            }
+
             // The last leader may be behind the eligible replicas, and leads again if none stays
             // eligible.
             partition.last_known_elr.is_empty() || members.any(is_whole)

@@ -696,8 +696,9 @@ impl<S: LogStore> Quorum<S> {
         }
 
         let names_other_leader = leader.leader_id >= 0 && leader.leader_id != self.config.node_id;
-        // After a restart, the state file may name a leader whose address the log does not have yet.
-        let lacks_address = matches!(&self.role, Role::Unattached(role) if role.leader_id == Some(leader.leader_id));
+        // After a restart, the state file may name a leader whose address the log lacks.
+        let lacks_address =
+            self.role() == RoleName::Unattached && self.leader_id() == Some(leader.leader_id);
         if names_other_leader && (self.leader_id().is_none() || lacks_address) {
             if leader.endpoints.is_empty() {
                 return Some(false);
