@@ -67,10 +67,14 @@ class Health(unittest.TestCase):
         advertised = f"advertised.listeners=PLAINTEXT://{third.broker},CONTROLLER://{wrong}"
         bootstrap = servers(first, second, third)
         third.configure(bootstrap, advertised).start().ready()
-        until(
-            "it is named",
-            lambda: f"Voter 3 does not respond at its advertised address {wrong}" in first.status(),
-        )
+
+        def is_named() -> bool:
+            # If it wins an election, the others lack a quorum until they have elected again.
+            line = [OTTLA, "status", "--bootstrap-server", first.broker]
+            done = subprocess.run(line, capture_output=True, text=True, check=False)
+            return f"Voter 3 does not respond at its advertised address {wrong}" in done.stdout
+
+        until("it is named", is_named)
         assert first.status().count("does not respond") == 1
 
         third.stop().configure(bootstrap).start().ready()
