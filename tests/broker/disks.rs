@@ -93,7 +93,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_heals() {
 
     writer.write_at_last(0);
     writer.write_at_last(1);
-    // What is freed from now on has to hold twice the reserve, or writes do not resume.
+    // Writes resume only with twice `ottla.log.reserve.bytes` free, so the filler must be larger.
     disk.take(3 << 20);
     full(&mut writer);
     disk.fill();

@@ -10,7 +10,7 @@ use crate::file_names::UNSETTLED_FILE;
 use crate::log::Log;
 use crate::store::{LogStore, StoreError};
 
-/// What a log's marker file stands for.
+/// The state of a log whose folder has the marker file `.ottla_unsettled`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnsettledMarker {
     /// The highest recovery point that a checkpoint may hold.

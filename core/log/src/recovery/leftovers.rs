@@ -29,7 +29,8 @@ pub(super) fn remove_leftovers<S: LogStore>(
     store: &mut S,
     options: &OpenLog,
 ) -> Result<DirectoryState, LogError> {
-    let (dir, planted) = (&options.dir, options.config.planted);
+    let dir = &options.dir;
+    let planted = options.config.planted;
     inject_swap_bug(store, dir, planted)?;
     let has_swapped = swap::finish(store, dir)?;
     let mut found = DirectoryState {
