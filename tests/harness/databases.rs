@@ -318,6 +318,8 @@ impl MariaDb {
             "--no-defaults",
             &format!("--datadir={}", self.0.path("data")),
         ]);
+        // A server that starts deletes all temporary tables in this folder, another server's too.
+        program.arg(format!("--tmpdir={}", self.directory().display()));
         program.args(["--innodb-log-file-size=8M", "--innodb-buffer-pool-size=32M"]);
 
         if self
