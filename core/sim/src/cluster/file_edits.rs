@@ -3,10 +3,12 @@
 
 use ottla_base::rng::Rng;
 use ottla_log::file_names::{
-    self, DirName, INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
+    self, DirName, INDEX_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
 };
-use ottla_log::store::SyncTarget;
+use ottla_log::record::batches;
+use ottla_log::store::{Entry, SyncTarget};
 use ottla_log::{LogStore as _, Segment};
+use ottla_node::metadata::PartitionRegistration;
 use ottla_node::partition::Partition;
 
 use super::checkers::partitions;
@@ -87,6 +89,16 @@ impl Scenario {
         self.wait_for(Promise::NodesStop, |run| {
             run.is_up(node).then(|| format!("{node} does not stop"))
         });
+        self.down.insert(node, 0);
+
+        // The others may have left an ISR while the node stopped.
+        let has_only_copy = |known: &PartitionRegistration| {
+            known.replicas.contains(&node) && known.isr.iter().all(|member| *member == node)
+        };
+        if self.registrations().any(has_only_copy) {
+            return;
+        }
+
         self.forget_claims(node);
         self.allow_unsynced_loss(node);
         self.model
@@ -112,7 +124,6 @@ impl Scenario {
             .into_iter()
             .for_each(|host| host.store = disk.clone());
 
-        self.down.insert(node, 0);
         if let Some(what) = edited {
             self.log_event(format_args!("{fault:?} on {node}: {what}"));
             self.count_fault(fault);
@@ -136,8 +147,9 @@ impl Scenario {
         let mut added = Vec::new();
         for folder in folders {
             disk.create_dir(&folder).ok()?;
-            // Earlier releases list no files at a stop. Only a deleted topic's files need the list.
-            if self.model.deleted_topics.is_empty() {
+            // Earlier releases list no files at a stop. Only a deleted topic's files need the list,
+            // and those that could as well be current.
+            if self.model.deleted_topics.is_empty() && !may_be_current(&mut older, disk, &folder)? {
                 _ = disk.remove(&format!("{folder}/.ottla_files"));
             }
             for file in older.list(&folder).ok()? {
@@ -250,6 +262,33 @@ impl Scenario {
         self.note_full_disk(node, device, self.now_us() + 2 * LOAD_US);
         format!("disk {device}")
     }
+}
+
+/// Tells whether an older copy of `folder` has a file that nothing shows to be outdated: a segment
+/// of an interrupted compaction, or one that reaches into the first current segment.
+fn may_be_current(older: &mut SimDisk, current: &mut SimDisk, folder: &str) -> Option<bool> {
+    let base_offset = |file: &Entry| file_names::offset_of(&file.name, LOG_SUFFIX);
+    let first = current
+        .list(folder)
+        .ok()?
+        .iter()
+        .filter_map(base_offset)
+        .min();
+    for file in older.list(folder).ok()? {
+        if file.name.ends_with(SWAP_SUFFIX) {
+            return Some(true);
+        }
+        if let Some((base, first)) = base_offset(&file).zip(first)
+            && base < first
+        {
+            let bytes = older.read(&format!("{folder}/{}", file.name)).ok()?.into();
+            let mut found = batches(&bytes).map_while(Result::ok);
+            if found.any(|batch| batch.next_offset() > first) {
+                return Some(true);
+            }
+        }
+    }
+    Some(false)
 }
 
 /// Lists the paths of the folders that are named like partitions, the metadata log's too.

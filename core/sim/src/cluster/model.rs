@@ -56,6 +56,8 @@ pub(super) struct Model {
     /// The most that any node's wall clock has been ahead.
     clock_lead_ms: i64,
     pub producer_expiry_ms: Option<i64>,
+    /// Some node has lost power in this run.
+    pub has_lost_power: bool,
     producers: BTreeMap<i64, ProcessId>,
 }
 
@@ -311,7 +313,8 @@ impl Model {
     /// from the end of a compacted log's segment, and else its start. A leader keeps such a hole.
     fn skip_hole(&mut self, replica: &Partition<SimDisk>, missing: Range<i64>) -> i64 {
         let mut segments = replica.log().segments().iter();
-        if !missing.is_empty()
+        if self.has_lost_power
+            && !missing.is_empty()
             && segments.any(|segment| segment.base_offset == missing.end)
             && let Some(history) = self.histories.get_mut(&replica.id())
             && history.policy.compacts
@@ -469,7 +472,11 @@ pub(super) fn read_batches(replica: &Partition<SimDisk>, disk: &SimDisk, from: i
         found.extend(batches(&bytes).map_while(Result::ok));
         match found.last().map(|batch| batch.next_offset()) {
             Some(end) if end > next => next = end,
-            _ => break,
+            // A read at an offset that compaction has removed leads to the damage after it.
+            _ => match log.damage().find(|damage| damage.offsets.end > next) {
+                Some(damage) => next = damage.offsets.end,
+                None => break,
+            },
         }
     }
     found

@@ -132,7 +132,7 @@ impl Scenario {
             .into_iter()
             .for_each(|host| _ = host.store.live_on());
         self.allow_unsynced_loss(id);
-        self.world.power_loss(id);
+        self.lose_power(id);
         self.down.insert(id, self.now_us() + down_us);
     }
 
@@ -303,7 +303,7 @@ impl Scenario {
 
         self.note_durable_ends(id);
         if is_power_loss {
-            self.world.power_loss(id);
+            self.lose_power(id);
         } else {
             self.world.crash_host(id);
         }
@@ -311,6 +311,11 @@ impl Scenario {
         self.stopping.remove(&id);
         self.down.insert(id, self.now_us() + down_us);
         true
+    }
+
+    pub(super) fn lose_power(&mut self, id: i32) {
+        self.model.has_lost_power = true;
+        self.world.power_loss(id);
     }
 
     /// Notes that a broker may lose the records and log start offsets that it has not synced.

@@ -235,7 +235,7 @@ impl Scenario {
     fn kill_broker(&mut self, death: Death) {
         self.handle_traces();
         if death.is_power_loss {
-            self.world.power_loss(BROKER);
+            self.lose_power(BROKER);
         } else {
             self.world.crash_host(BROKER);
         }
