@@ -285,12 +285,14 @@ async fn long_requests_share_their_memory() {
             .is_err()
     };
 
-    // The first request takes all the memory. A tiny request is still read.
+    // The first request takes all the memory. Tiny requests are still read, one after another.
     first.write_all(&long[..900_000]).await.expect("written");
     assert!(waits(&mut first).await);
     second.write_all(&short).await.expect("written");
-    third.write_all(&framed(["third"])).await.expect("written");
-    assert_eq!(read_frame(&mut third).await, b"third");
+    for _ in 0..100 {
+        third.write_all(&framed(["third"])).await.expect("written");
+        assert_eq!(read_frame(&mut third).await, b"third");
+    }
     assert!(waits(&mut second).await);
 
     first.write_all(&long[900_000..]).await.expect("written");
