@@ -323,7 +323,8 @@ impl<S: LogStore> Recovery<S> {
             }
         }
 
-        let is_in_snapshot = header.base_offset < self.producers.map_end_offset();
+        // Without a snapshot the state begins at the log start offset, which may lie in a batch.
+        let is_in_snapshot = header.last_offset() < self.producers.map_end_offset();
         if is_in_snapshot || planted.is(Mutation::RecoveryForgetsProducers) {
             return Ok(());
         }

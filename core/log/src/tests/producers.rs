@@ -217,6 +217,20 @@ fn every_batch_in_flight_is_recognised_after_a_restart() {
 }
 
 #[test]
+fn a_batch_that_is_partly_deleted_is_recognised_after_a_crash() {
+    let (mut store, mut log) = fresh(LogConfig::default());
+    let batch = sequenced(9, 0, 0, 2);
+    append(&mut log, &mut store, &batch, 0);
+
+    let options = OpenLog {
+        log_start_offset: 1,
+        ..options(LogConfig::default())
+    };
+    let (mut log, _) = Log::open(&mut store, now(0), options).unwrap();
+    assert!(append(&mut log, &mut store, &batch, 0).is_duplicate);
+}
+
+#[test]
 fn every_batch_in_flight_is_recognised_after_a_truncation() {
     let (mut store, mut log) = fresh(small());
     let in_flight = [0, 2, 4, 6, 8].map(|sequence| sequenced(9, 0, sequence, 2));
