@@ -28,6 +28,10 @@ impl Consumer {
         let cluster = self.session.cluster();
         for (partition, position) in &mut self.positions {
             let epoch = cluster.leader_epoch(&partition.0, partition.1);
+            // The cache forgets a leader's epoch if an outdated broker does not know the partition.
+            if (0..position.validated_epoch).contains(&epoch) {
+                position.validated_epoch = -1;
+            }
             if position.fetch.is_none() || position.validated_epoch >= epoch {
                 continue;
             }
