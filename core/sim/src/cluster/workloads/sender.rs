@@ -267,8 +267,12 @@ impl Sender {
         let Some((id, offset)) = place else {
             return;
         };
+
+        // As in Kafka, the retry of a record in a hole follows those that have outlived it.
+        let history = &run.model.histories[&id];
         if let Some((last_number, last_offset)) = self.last.insert(id, (number, offset))
-            && !run.model.histories[&id].was_lost(last_offset)
+            && !history.was_lost(last_offset)
+            && history.holes.range(..offset).next().is_none()
         {
             run.promises.check(
                 Checker::ProducerOrder,
