@@ -56,7 +56,8 @@ pub(super) enum Operation {
     SetGroup(&'static str, &'static [Setting]),
     /// Deletes the records below an offset.
     DeleteRecords(TopicPartition, i64),
-    Reassign(TopicPartition, Vec<i32>),
+    /// Reassigns a partition to these brokers. `None` cancels its reassignment.
+    Reassign(TopicPartition, Option<Vec<i32>>),
     /// Moves a broker's replica to the log directory with this path.
     MoveReplica(TopicPartition, i32, Str),
     /// Elects all preferred leaders.
@@ -253,7 +254,7 @@ impl Operation {
             Self::AddPartitions(..) => &[InvalidPartitions, InvalidReplicationFactor],
             Self::SetTopic(..) => &[InvalidConfig],
             Self::DeleteRecords(..) => &[OffsetOutOfRange, PolicyViolation],
-            Self::Reassign(..) => &[InvalidReplicaAssignment],
+            Self::Reassign(..) => &[InvalidReplicaAssignment, NoReassignmentInProgress],
             Self::MoveReplica(..) => &[LogDirNotFound, ReplicaNotAvailable],
             Self::DeleteUser(_) => &[ResourceNotFound],
             Self::DeleteOffset(..) | Self::DeleteGroup(_) => &[GroupIdNotFound, NonEmptyGroup],
@@ -372,11 +373,11 @@ fn delete_records(name: TopicPartition, offset: i64) -> DeleteRecordsRequest {
 /// Builds the request that reassigns one partition to the brokers `replicas`.
 fn reassignment_request(
     name: TopicPartition,
-    replicas: Vec<i32>,
+    replicas: Option<Vec<i32>>,
 ) -> AlterPartitionReassignmentsRequest {
     let partitions = vec![ReassignablePartition {
         partition_index: name.partition,
-        replicas: Some(replicas),
+        replicas,
     }];
     let topics = vec![ReassignableTopic {
         name: name.topic,

@@ -54,7 +54,7 @@ impl Scenario {
                 let last = pick(rng, history.between(history.removable_below..history.end()))?;
                 Operation::DeleteRecords(name, last.offset + 1)
             }
-            Fault::Reassign => Operation::Reassign(name, self.draw_replicas(rng, history)?),
+            Fault::Reassign => Operation::Reassign(name, Some(self.draw_replicas(rng, history)?)),
             Fault::MoveReplica => {
                 let node = *pick(rng, &self.registration(history.id)?.replicas)?;
                 let current = self.replica(node, history.id)?.log_dir();
@@ -223,11 +223,25 @@ impl Scenario {
         one_of(rng, &changes)
     }
 
+    /// Cancels a reassignment that names a replica as coming and as going. As in Apache Kafka, it
+    /// would never end. It arises if a request overtakes a move that the balancer has just begun.
+    pub(super) fn cancel_stuck_reassignment(&mut self) {
+        let is_stuck = |history: &&History| {
+            self.registration(history.id).is_some_and(|known| {
+                let mut adding = known.adding_replicas.iter();
+                adding.any(|node| known.removing_replicas.contains(node))
+            })
+        };
+        let stuck = self.model.partitions().find(is_stuck);
+        if let Some(history) = stuck.filter(|_| self.admin.is_idle()) {
+            let cancellation = Operation::Reassign(history.name.clone(), None);
+            self.admin.queue.push_back(cancellation);
+        }
+    }
+
     /// Picks random target replicas for a partition's reassignment. Returns `None` if the partition
     /// no longer exists or is already being reassigned, or if the simulated admin client is busy.
     fn draw_replicas(&self, rng: &mut Rng, history: &History) -> Option<Vec<i32>> {
-        // As in Apache Kafka, a reassignment that replaces another may name a replica as coming and
-        // as going, and then waits to be cancelled.
         self.registration(history.id)
             .filter(|known| !known.is_reassigning() && self.admin.is_idle())?;
         let mut brokers = self.shape.brokers.clone();

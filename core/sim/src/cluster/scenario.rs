@@ -379,6 +379,7 @@ impl Scenario {
             }
             if self.step > 0 {
                 self.advance_resize();
+                self.cancel_stuck_reassignment();
             }
         }
         self.poll_admin();
