@@ -22,6 +22,9 @@ const TRUSTED_MAX: usize = 256 * 1024;
 const USUAL_MAX: usize = 2 << 20;
 /// The number of short requests that one read has room for.
 const PIPELINED: usize = 6;
+/// The most bytes of short requests that are buffered, since they are outside the memory budget.
+/// Six batches of a producer's default size fit.
+const PIPELINED_BYTES_MAX: usize = 100 * 1024;
 
 /// A reader that splits a byte stream into length-prefixed frames. Short frames share the read
 /// buffer, which is reused once they are all dropped. The reader holds no buffer while it waits
@@ -137,15 +140,20 @@ impl FrameReader {
             self.charge = Some(self.memory.take(len));
         }
 
+        let pipelined = |len: usize| {
+            let room_max = PIPELINED_BYTES_MAX.saturating_sub(buffered);
+            (len * PIPELINED).min(room_max).max(READ_MIN)
+        };
+
         // A read ends just behind a long frame, so that the next one gets its room before its bytes
         // and is not moved.
         let wanted = match self.next_frame_length() {
             Ok(Some(len)) if len >= COUNTED_MIN => {
                 (len + 2 * PREFIX_BYTES).saturating_sub(buffered)
             }
-            Ok(Some(len)) => (len * PIPELINED).max(READ_MIN),
+            Ok(Some(len)) => pipelined(len),
             _ if self.last >= COUNTED_MIN => READ_MIN,
-            _ => (self.last * PIPELINED).max(READ_MIN),
+            _ => pipelined(self.last),
         };
         let trusted_max = if self.memory.is_used_up() {
             COUNTED_MIN
@@ -293,6 +301,18 @@ mod tests {
         assert_eq!(reader.next_frame(), Ok(None));
         let _ = reader.fill(&mut stream).await;
         assert!(reader.buffer.capacity() < 1 << 20);
+    }
+
+    #[tokio::test]
+    async fn few_bytes_of_short_frames_are_read_ahead() {
+        let mut reader = FrameReader::new(1 << 20, Memory::new(-1));
+        let sent = framed(&vec![7; COUNTED_MIN - 1]).repeat(20);
+        let mut stream = &sent[..];
+        while reader.fill(&mut stream).await.expect("read") > 0 {
+            assert!(reader.buffer.len() <= PIPELINED_BYTES_MAX);
+            while reader.next_frame().expect("sound").is_some() {}
+        }
+        assert!(stream.is_empty() && reader.is_empty());
     }
 
     #[tokio::test]
