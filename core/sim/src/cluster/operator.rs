@@ -233,7 +233,9 @@ impl Scenario {
             })
         };
         let stuck = self.model.partitions().find(is_stuck);
-        if let Some(history) = stuck.filter(|_| self.admin.is_idle()) {
+        if let Some(history) = stuck
+            && self.admin.is_idle()
+        {
             let cancellation = Operation::Reassign(history.name.clone(), None);
             self.admin.queue.push_back(cancellation);
         }
