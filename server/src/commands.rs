@@ -179,7 +179,9 @@ pub(crate) fn help_of(name: &str) -> Option<String> {
 /// Returns the error message for a name that is no command, with the command that may be meant.
 pub(crate) fn unknown(name: &str) -> String {
     if find(name).is_some() {
-        return format!("this binary was built without `ottla {name}`");
+        return format!(
+            "this binary was built without `ottla {name}`. If `cargo xtask up` is still building, wait until its step 3 is ready"
+        );
     }
 
     let synonym = SYNONYMS

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::process::OTTLA;
+use crate::process::executable;
 use crate::wait::Wait;
 
 fn run(arguments: &[&str]) -> Output {
-    Command::new(OTTLA)
+    Command::new(executable())
         .args(arguments)
         .output()
         .expect("the binary runs")
@@ -18,7 +18,7 @@ fn run(arguments: &[&str]) -> Output {
 /// Starts a server and returns it with the address of its Kafka listener.
 fn start(directory: &Path) -> (Child, String) {
     let data = format!("log.dirs={}", directory.display());
-    let mut child = Command::new(OTTLA)
+    let mut child = Command::new(executable())
         .args([
             "server",
             "--override",
@@ -144,7 +144,7 @@ fn the_parts_of_up_come_back_and_end_with_it() {
 }
 
 fn up(directory: &Path, options: &[&str]) -> Child {
-    let mut up = Command::new(OTTLA);
+    let mut up = Command::new(executable());
     up.args([
         "up",
         "--override",
@@ -233,7 +233,7 @@ fn a_life_with_a_clean_end_and_one_without() {
 
     // A link with a tool's name is the tool.
     let link = directory.path().join("kafka-topics.sh");
-    std::os::unix::fs::symlink(OTTLA, &link).expect("linked");
+    std::os::unix::fs::symlink(executable(), &link).expect("linked");
     let topics = |arguments: &[&str], address: &str| {
         let mut command = Command::new(&link);
         command
@@ -270,7 +270,7 @@ fn a_life_with_a_clean_end_and_one_without() {
 
     let (child, address) = start(directory.path());
     // An acknowledged record proves that the log is recovered. An earlier stop would not be clean.
-    let mut producer = Command::new(OTTLA)
+    let mut producer = Command::new(executable())
         .args([
             "kafka-console-producer",
             "--topic",

@@ -5,20 +5,23 @@ use std::process::{Command, Stdio};
 
 use ottla_kafka::{Config, Producer, ProducerRecord};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::process::executable;
 
 #[test]
 fn the_manual_has_this_example() {
     let (_, example) = include_str!("example.rs")
         .rsplit_once("#[tokio::test]")
         .unwrap();
-    assert!(include_str!("../../docs/testing.md").contains(&example.replace("OTTLA", "\"ottla\"")));
+    assert!(
+        include_str!("../../docs/testing.md")
+            .contains(&example.replace("executable()", "\"ottla\""))
+    );
 }
 
 #[tokio::test]
 async fn an_order_outlives_two_errors() -> Result<(), Box<dyn std::error::Error>> {
     let rule = "api=Produce,error=NOT_ENOUGH_REPLICAS,count=2";
-    let mut ottla = Command::new(OTTLA)
+    let mut ottla = Command::new(executable())
         .args(["test", "--topic", "orders", "--rule", rule])
         .stdin(Stdio::piped()) // The cluster ends when `ottla` is dropped, which closes this pipe.
         .stdout(Stdio::piped())

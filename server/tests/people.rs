@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use crate::ports::free_port;
-use crate::process::{OTTLA, Server, spawn};
+use crate::process::{Server, executable, spawn};
 use crate::wait::Wait;
 
 const STARTED: &str = "Kafka Server started";
@@ -44,7 +44,7 @@ fn tool(arguments: &[&str]) -> String {
             status,
             stdout,
             stderr,
-        } = Command::new(OTTLA)
+        } = Command::new(executable())
             .args(arguments)
             .output()
             .expect("it runs");
@@ -65,7 +65,7 @@ fn start_zookeeper_with(directory: &Path, port: u16, java_options: &str) -> Serv
     let text =
         format!("dataDir=zk\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n");
     std::fs::write(directory.join("zk.properties"), text).expect("written");
-    let mut command = Command::new(OTTLA);
+    let mut command = Command::new(executable());
     command
         .args(["zookeeper-server-start", "zk.properties"])
         .env("KAFKA_OPTS", java_options);
@@ -81,7 +81,7 @@ fn start_broker(directory: &Path, name: &str, port: u16, more: &str) -> Server {
     spawn(
         directory,
         name,
-        Command::new(OTTLA).args(["kafka-server-start", &file]),
+        Command::new(executable()).args(["kafka-server-start", &file]),
     )
 }
 
@@ -108,14 +108,14 @@ fn bytes_go_through_the_console_tools_as_they_are() {
     let _broker = spawn(
         directory.path(),
         "broker",
-        Command::new(OTTLA).args(arguments),
+        Command::new(executable()).args(arguments),
     );
 
     await_port(port);
     let at = format!("127.0.0.1:{port}");
     let value = b"\x00\x01\xff\xfe\xb0\xa1\x80 end";
     let line = [b"\xfe\t", &value[..], b"\n"].concat();
-    let mut producer = Command::new(OTTLA)
+    let mut producer = Command::new(executable())
         .args([
             "kafka-console-producer",
             "--topic",
@@ -137,7 +137,7 @@ fn bytes_go_through_the_console_tools_as_they_are() {
     assert!(producer.wait().expect("it ends").success());
 
     let consume = |more: &[&str]| {
-        let output = Command::new(OTTLA)
+        let output = Command::new(executable())
             .args([
                 "kafka-console-consumer",
                 "--bootstrap-server",
@@ -257,7 +257,7 @@ fn a_containers_variables_configure_its_broker() {
     let zookeeper = free_port();
     let port = free_port();
     let _zookeeper = start_zookeeper(directory.path(), zookeeper);
-    let mut command = Command::new(OTTLA);
+    let mut command = Command::new(executable());
     command
         .args([
             "entrypoint",
@@ -322,13 +322,13 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
     );
     std::fs::write(&file, [b"# \xc7\xd1\xb1\xdb\n", text.as_bytes()].concat()).expect("written");
 
-    let format = Command::new(OTTLA)
+    let format = Command::new(executable())
         .current_dir(directory.path())
         .args(["format", "--config", "server.properties"])
         .output();
     assert!(format.expect("it runs").status.success());
 
-    let mut command = Command::new(OTTLA);
+    let mut command = Command::new(executable());
     command
         .args(["server", "server.properties"])
         .env("ZONE", "seoul-1");
@@ -359,7 +359,7 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
     ]);
     assert!(racks.contains("broker.rack=seoul-1"), "{racks}");
 
-    let mut consumer = Command::new(OTTLA)
+    let mut consumer = Command::new(executable())
         .args([
             "kafka-console-consumer",
             "--topic",
@@ -392,7 +392,7 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
 fn start_container(directory: &Path, name: &str, more: &[(&str, &str)]) -> Server {
     let home = directory.join(name);
     std::fs::create_dir_all(&home).expect("directory");
-    let mut command = Command::new(OTTLA);
+    let mut command = Command::new(executable());
     command
         .arg("entrypoint")
         .env("TMPDIR", &home)
@@ -534,7 +534,7 @@ fn cluster_and_topics_are_heard_beside_a_file_and_a_volume_keeps_its_cluster() {
         ("CLUSTER_ID", OTHER_CLUSTER, STARTED),
         ("KAFKA_CREATE_TOPICS", "t:1:1", "Created topic t."),
     ] {
-        let mut command = Command::new(OTTLA);
+        let mut command = Command::new(executable());
         command
             .args(["entrypoint", "kafka-server-start.sh", "own.properties"])
             .env(name, value);

@@ -4,7 +4,10 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-pub const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+/// Returns the path of `ottla`. The one from compile time is stale if the checkout has moved.
+pub fn executable() -> String {
+    std::env::var("CARGO_BIN_EXE_ottla").unwrap_or_else(|_| env!("CARGO_BIN_EXE_ottla").to_owned())
+}
 
 /// A server that is killed when it is dropped.
 pub struct Server(pub Child);

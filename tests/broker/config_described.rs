@@ -3,7 +3,6 @@
 //! `tests/fixtures/config/DescribeConfigs.java`).
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use ottla_core::config::{
     BrokerConfig, ConfigSource, DescribedConfig, describe_broker, describe_client_metrics,
@@ -12,7 +11,7 @@ use ottla_core::config::{
 
 #[test]
 fn every_entry_is_kafkas() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/config");
+    let directory = ottla_tests::root().join("tests/fixtures/config");
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).expect(name);
     let settings =
         file_settings("server.properties", &read("server.properties")).expect("properties");

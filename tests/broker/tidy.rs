@@ -1,17 +1,11 @@
 //! Checks the conventions that every file of the repository follows.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use ottla_tests::root;
 
 /// A file longer than this no longer fits a head: find the domain's seam.
 const LINES_MAX: usize = 1000;
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("tests/ is below the top")
-        .to_path_buf()
-}
 
 /// The tracked text files, as (path from the top, text).
 fn tracked() -> Vec<(String, String)> {

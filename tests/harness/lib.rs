@@ -27,14 +27,40 @@ pub mod recorded;
 pub mod wait;
 pub mod wire;
 
+use std::env;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-/// The top of this checkout.
+/// Returns the top of the checkout that holds the working directory, or else of the one in which
+/// this was compiled. Cargo compiles nothing again in a checkout that was moved or copied.
 pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("tests/ is below the top")
-        .to_path_buf()
+    let here = env::current_dir().unwrap_or_default();
+    here.ancestors()
+        .chain(Path::new(env!("CARGO_MANIFEST_DIR")).parent())
+        .find(|folder| folder.join("xtask/Cargo.toml").is_file())
+        .expect("tests are run in a checkout of Ottla")
+        .to_owned()
+}
+
+/// Returns the folder of the programs that Cargo has built with this test, such as `target/debug`.
+pub fn programs() -> &'static Path {
+    static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
+        let test = env::current_exe().expect("a program has a path");
+        let folder = test.ancestors().nth(2).expect("a test is in `deps`");
+        in_target_directory(folder).unwrap_or_else(|| folder.to_owned())
+    });
+    &FOLDER
+}
+
+/// Maps a folder of Cargo's build directory, where tests stay, to its target directory. The two
+/// differ if `build.build-dir` is set.
+fn in_target_directory(folder: &Path) -> Option<PathBuf> {
+    let mut metadata = program::command(&["cargo", "metadata", "--no-deps", "--format-version=1"]);
+    let metadata = metadata.output().ok()?.stdout;
+    let metadata: serde_json::Value = serde_json::from_slice(&metadata).ok()?;
+    let directory = |key: &str| Path::new(metadata[key].as_str()?).canonicalize().ok();
+    let profile = folder.strip_prefix(directory("build_directory")?).ok()?;
+    Some(directory("target_directory")?.join(profile))
 }
 
 /// Returns the folder where `cargo xtask test` installs jars, Python and npm packages.

@@ -1,7 +1,5 @@
 //! The outcome of every lesson, as links. The page must reproduce them.
 
-use std::path::Path;
-
 use ottla_core::sim::playground::{Lesson, Session, type_lines};
 
 /// A visitor's thinking time for a question that does not stop the clock, virtual µs. Long enough
@@ -11,7 +9,7 @@ const THINKS_US: u64 = 300_000_000;
 /// Prints `NUMBER solution|wrong|question END RECORDING`, the end in virtual ms, for what can be
 /// answered to each lesson; false where there is none.
 pub fn print_all() -> bool {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../www/lessons");
+    let folder = ottla_tests::root().join("www/lessons");
     // Some numbers have no lesson.
     let lessons = (1..u8::MAX).filter_map(|number| {
         let text = std::fs::read_to_string(folder.join(format!("{number}.json"))).ok()?;

@@ -64,7 +64,7 @@ pub fn hunt(kinds: &[Kind], from: u64) -> bool {
 }
 
 fn path() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("sim/planted.txt")
+    ottla_tests::root().join("tests/sim/planted.txt")
 }
 
 /// A seed for each bug, by its name.

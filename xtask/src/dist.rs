@@ -173,7 +173,9 @@ fn aim(cargo: &mut Command, triple: &str, program: &str, flag: Option<String>) {
 
     // The target is named, so that build scripts do not get the flags as well.
     cargo.args(["--profile", "distribution", "--target", triple, "--locked"]);
-    cargo.env("OTTLA_PAGE", Quality::Published.folder());
+    cargo
+        .env("OTTLA_PAGE", Quality::Published.folder())
+        .env("CARGO_TARGET_DIR", target());
     let is_static = triple
         .contains("linux")
         .then(|| "-Ctarget-feature=+crt-static".to_owned());

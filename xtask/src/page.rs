@@ -86,7 +86,9 @@ impl Quality {
             self.settings()
         );
         let mut cargo = command(words.split_whitespace());
-        cargo.env("CARGO_INCREMENTAL", "0");
+        cargo
+            .env("CARGO_INCREMENTAL", "0")
+            .env("CARGO_TARGET_DIR", target());
         cargo
     }
 

@@ -5,7 +5,7 @@ use crate::page::Quality;
 use crate::phase::{Depth, Given, Phase};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
-use crate::suites::{WHOLE, build_server, suites};
+use crate::suites::{WHOLE, build_server, in_node, suites};
 use crate::system::*;
 use crate::{fuzz, lint, notices, page, pure, released, sim, tools, usual};
 
@@ -110,25 +110,19 @@ pub const GATE: &[Phase] = &[
             page::build(Quality::Tested)?;
             in_chromium(&sim::hashes()?, given)?;
             let page = Quality::Tested.folder().display().to_string();
+            run(in_node(["tests/browser/visit.mjs", &page]), given.limit)?;
             run(
-                command(["node", "tests/browser/visit.mjs", &page]),
-                given.limit,
-            )?;
-            run(
-                command(["node", "tests/browser/python.mjs", &page, "terminal"]),
+                in_node(["tests/browser/python.mjs", &page, "terminal"]),
                 given.limit,
             )?;
 
             run(
-                command(["node", "tests/browser/student.mjs", &page, "files"]),
+                in_node(["tests/browser/student.mjs", &page, "files"]),
                 given.limit,
             )?;
+            run(in_node(["tests/browser/course.mjs", &page]), given.limit)?;
             run(
-                command(["node", "tests/browser/course.mjs", &page]),
-                given.limit,
-            )?;
-            run(
-                command(["node", "tests/browser/lessons.mjs", &page, "1"]),
+                in_node(["tests/browser/lessons.mjs", &page, "1"]),
                 given.limit,
             )
         },
@@ -484,10 +478,7 @@ pub const DEEP: &[Phase] = &[
             page::build_manual(Quality::Tested)?;
             build_server()?;
             let pages = Quality::Tested.folder().display().to_string();
-            run(
-                command(["node", "tests/browser/manual.mjs", &pages]),
-                given.limit,
-            )
+            run(in_node(["tests/browser/manual.mjs", &pages]), given.limit)
         },
     },
     Phase {
@@ -504,12 +495,7 @@ pub const DEEP: &[Phase] = &[
             build_server()?;
 
             let tests = "first_page slips tools accessible boxes keyboard teacher offline parts attached notes python student";
-            let visit = |test| {
-                run(
-                    command(["node", &format!("tests/browser/{test}.mjs")]),
-                    given.limit,
-                )
-            };
+            let visit = |test| run(in_node([&format!("tests/browser/{test}.mjs")]), given.limit);
             tests.split(' ').try_for_each(visit)
         },
     },
@@ -522,17 +508,12 @@ pub const DEEP: &[Phase] = &[
         run: |given| {
             tools::npm()?;
             page::build_if_stale()?;
-            run(command(["node", "tests/browser/lessons.mjs"]), given.limit)?;
-            let mut by_touch = command(["node", "tests/browser/lessons.mjs"]);
+            run(in_node(["tests/browser/lessons.mjs"]), given.limit)?;
+            let mut by_touch = in_node(["tests/browser/lessons.mjs"]);
             by_touch.env("TOUCH", "1");
             run(by_touch, given.limit)?;
             run(
-                command([
-                    "node",
-                    "tests/browser/answers.mjs",
-                    "dist",
-                    &sim::lessons()?,
-                ]),
+                in_node(["tests/browser/answers.mjs", "dist", &sim::lessons()?]),
                 given.limit,
             )
         },
@@ -546,19 +527,16 @@ pub const DEEP: &[Phase] = &[
         run: |given| {
             tools::npm()?;
             page::build_if_stale()?;
+            run(in_node(["tests/browser/firefox_lessons.mjs"]), given.limit)?;
             run(
-                command(["node", "tests/browser/firefox_lessons.mjs"]),
-                given.limit,
-            )?;
-            run(
-                command(["node", "tests/browser/python.mjs", "dist", "firefox"]),
+                in_node(["tests/browser/python.mjs", "dist", "firefox"]),
                 given.limit,
             )?;
 
             let link = sim::failing_link()?;
             let visit = |test| {
                 run(
-                    command(["node", &format!("tests/browser/{test}.mjs"), "dist", &link]),
+                    in_node([&format!("tests/browser/{test}.mjs"), "dist", &link]),
                     given.limit,
                 )
             };

@@ -102,7 +102,9 @@ fn probe(name: &str, limit: Duration) -> Outcome {
         "cargo rustc --package ottla-{name} --lib --crate-type cdylib --target wasm32-unknown-unknown \
          -- -C link-dead-code -C link-arg=--no-gc-sections"
     );
-    run(command(probe.split_whitespace()), limit)?;
+    let mut probe = command(probe.split_whitespace());
+    probe.env("CARGO_TARGET_DIR", target());
+    run(probe, limit)?;
 
     let module =
         fs::read(target().join(format!("wasm32-unknown-unknown/debug/ottla_{name}.wasm")))?;

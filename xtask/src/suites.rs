@@ -181,6 +181,18 @@ pub fn build_server() -> Outcome {
     }
 }
 
+/// Returns the command for a test in JavaScript: its file and arguments.
+pub fn in_node<const N: usize>(words: [&str; N]) -> Command {
+    let mut test = command(["node"]);
+    test.args(words).env("OTTLA_BIN", binary());
+    test
+}
+
+/// Returns the binary under test.
+fn binary() -> PathBuf {
+    env::var_os("OTTLA_BIN").map_or_else(|| target().join("debug/ottla"), |path| root().join(path))
+}
+
 /// Builds these targets, the binary, and the manual's examples, which suites run.
 fn build(targets: &[&str]) -> Outcome<Vec<Program>> {
     let mut cargo = command([
@@ -250,12 +262,10 @@ impl Program {
     }
 
     fn command(&self, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
-        let binary = env::var_os("OTTLA_BIN")
-            .map_or_else(|| target().join("debug/ottla"), |path| root().join(path));
         let mut test = command([&self.executable]);
         test.args(words)
             .current_dir(&self.package)
-            .env("OTTLA_BIN", binary);
+            .env("OTTLA_BIN", binary());
         // Suites start JVMs and databases, so they get one thread for each core.
         test.env_remove("RUST_TEST_THREADS");
         test

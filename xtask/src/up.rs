@@ -4,8 +4,8 @@ mod progress;
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader};
-use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use self::progress::{Progress, minutes};
@@ -123,28 +123,38 @@ impl Up {
         } else {
             Quality::Published
         };
-        let progress = Progress::new(&Quality::Quick.folder())?;
-        let parts = with_parts(profile);
-        _ = fs::remove_file(&parts);
+        fs::create_dir_all(quality.folder())?;
 
-        let mut server = command([place_binary(profile)?]);
-        server
+        // The parts of an earlier build may be outdated, so this node must not start them.
+        let parts = with_parts(profile);
+        let earlier = parts.with_extension("earlier");
+        let has_earlier = fs::rename(&parts, &earlier).is_ok();
+
+        let binary = place_binary(profile)?;
+        let mut server = command([&binary])
             .arg("up")
             .args(arguments)
-            .env("OTTLA_PAGE", quality.folder());
-        server.env_remove(STRICT_PLUGIN_KEYS);
-
-        let mut server = server
-            .env("OTTLA_PARTS", parts)
+            .env("OTTLA_PAGE", quality.folder())
+            .env("OTTLA_PARTS", &parts)
+            .env_remove(STRICT_PLUGIN_KEYS)
             .stdout(Stdio::piped())
             .spawn()?;
-        let addresses = read_addresses(server.stdout.take().expect("it is piped"));
+
+        let Some(addresses) = read_addresses(server.stdout.take().expect("it is piped")) else {
+            // Usually an earlier `up` still runs, and its node and its user need that build.
+            if has_earlier {
+                link(&earlier, &binary)?;
+                fs::rename(earlier, parts)?;
+            }
+            return Err(ended(server.wait()?));
+        };
+        _ = fs::remove_file(earlier);
         Ok(Self {
             server,
             addresses,
             profile,
             quality,
-            progress,
+            progress: Progress::new(&Quality::Quick.folder())?,
         })
     }
 
@@ -168,10 +178,7 @@ impl Up {
 
     fn parts(&mut self) -> Outcome {
         self.build([cargo(self.profile, "--bin ottla")])?;
-        Ok(fs::hard_link(
-            place_binary(self.profile)?,
-            with_parts(self.profile),
-        )?)
+        link(&place_binary(self.profile)?, &with_parts(self.profile))
     }
 
     fn build(&mut self, commands: impl IntoIterator<Item = Command>) -> Outcome {
@@ -203,6 +210,12 @@ To use `ottla` in another terminal:
 `cargo xtask install` puts an optimised `ottla` on the PATH for good."
         );
 
+        if !addresses.contains("\n  page ") {
+            println!(
+                "This node serves no playground and no console. If port 8080 is taken, add \
+                 `--override ottla.http.listeners=127.0.0.1:8000`."
+            );
+        }
         if self.profile == "quick" {
             println!(
                 "This build is quick to make and slow to run. For loads: cargo xtask up --release"
@@ -215,11 +228,14 @@ To use `ottla` in another terminal:
         if status.success() {
             Ok(())
         } else {
-            Err(Failure::new(format!("the server ended with {status}")).advise(
-                "is another server on port 9092 or 8080? Choose others with `--override listeners=…`",
-            ))
+            Err(ended(status))
         }
     }
+}
+
+fn ended(status: ExitStatus) -> Failure {
+    Failure::new(format!("the node ended with {status}"))
+        .advise("read its error above. If Ottla or Kafka is already running, use or stop that one")
 }
 
 /// Returns the path of the binary that was just built. A quick one is linked out of the folder
@@ -229,10 +245,21 @@ fn place_binary(profile: &str) -> Outcome<PathBuf> {
     let binary = folder.join("ottla");
     if profile == "quick" {
         fs::create_dir_all(folder)?;
-        _ = fs::remove_file(&binary);
-        fs::hard_link(target().join("debug/ottla"), &binary)?;
+        link(&target().join("debug/ottla"), &binary)?;
     }
     Ok(binary)
+}
+
+/// Makes `name` a hard link to `binary`, in place of any earlier file.
+fn link(binary: &Path, name: &Path) -> Outcome {
+    _ = fs::remove_file(name);
+    fs::hard_link(binary, name).map_err(|error| {
+        Failure::new(format!(
+            "cannot link {} to {}: {error}",
+            name.display(),
+            binary.display()
+        ))
+    })
 }
 
 /// Returns the link from which the node starts the parts as soon as it is there.
@@ -240,15 +267,19 @@ fn with_parts(profile: &str) -> PathBuf {
     target().join(profile).join("ottla-with-parts")
 }
 
-/// Shows the node's output. Returns once the node is ready, with the lines that list its addresses.
-fn read_addresses(output: ChildStdout) -> String {
+/// Shows the node's output. Returns once the node is ready, with the lines that list its addresses,
+/// or with `None` if it exits first.
+fn read_addresses(output: ChildStdout) -> Option<String> {
     let mut output = BufReader::new(output);
-    let lines = (&mut output)
-        .lines()
-        .map_while(Result::ok)
-        .inspect(|line| println!("{line}"));
-    let addresses =
-        Vec::from_iter(lines.take_while(|line| !line.starts_with("  ready"))).join("\n");
+    let mut addresses = Vec::new();
+    loop {
+        let line = (&mut output).lines().next()?.ok()?;
+        println!("{line}");
+        if line.starts_with("  ready") {
+            break;
+        }
+        addresses.push(line);
+    }
     std::thread::spawn(move || io::copy(&mut output, &mut io::stdout()));
-    addresses
+    Some(addresses.join("\n"))
 }

@@ -110,7 +110,9 @@ impl ConfigDef {
 
         let parse = |key: &ConfigKey| Ok((key.name.clone(), key.parse(properties.get(&key.name))?));
         let values = self.keys.iter().map(parse).collect::<Result<_>>()?;
-        let is_strict = std::env::var_os(STRICT_VARIABLE).is_some();
+        // `cargo run --release` sets the variable too.
+        let is_strict = cfg!(any(test, debug_assertions))
+            && std::env::var_os(STRICT_VARIABLE).is_some_and(|value| value == "1");
         Ok(Config {
             values,
             originals: properties.clone(),

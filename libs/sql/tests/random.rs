@@ -126,10 +126,7 @@ fn peer_table(name: &str, records: &[Record]) -> [String; 3] {
 fn ask_peer(statements: &[String], url: Option<String>) -> Vec<Json> {
     let mut python = Command::new(program::python());
     python
-        .arg(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/random/answer.py"
-        ))
+        .arg(ottla_tests::root().join("libs/sql/tests/random/answer.py"))
         .args(url);
     serde_json::from_str(&program::run_with(python, &json!(statements).to_string()).ok()).unwrap()
 }

@@ -26,7 +26,7 @@ use ottla_protocol::{ErrorCode, Records, Request};
 
 use super::client::{Client, HANG};
 use crate::ports::free_port;
-use crate::process::{OTTLA, Server, spawn};
+use crate::process::{Server, executable, spawn};
 use crate::wait::Wait;
 
 /// Short intervals, so that an effect shows soon.
@@ -169,7 +169,10 @@ impl Cluster {
         .replace("{dir}", &self.directory.path().display().to_string())
         .replace(
             "{stores}",
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/settings/stores"),
+            &std::path::absolute("tests/settings/stores")
+                .unwrap()
+                .display()
+                .to_string(),
         )
     }
 
@@ -439,7 +442,7 @@ impl Cluster {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(OTTLA);
+        let mut command = Command::new(executable());
         command.current_dir(self.directory.path());
         command
     }

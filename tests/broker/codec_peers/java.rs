@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Command,
     sync::LazyLock,
 };
@@ -316,7 +316,7 @@ fn our_messages(entries: &BTreeMap<&str, Entry>) -> String {
 /// Compiles CodecPeer with Maven, which also fetches both releases; gives the folder where they
 /// are.
 fn build() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/codec");
+    let here = ottla_tests::root().join("tests/fixtures/codec");
     let status = Command::new("mvn")
         .args(["-q", "-f"])
         .arg(here.join("pom.xml"))

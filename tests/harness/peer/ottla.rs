@@ -12,11 +12,7 @@ pub fn binary() -> PathBuf {
         return path.into();
     }
 
-    let test = env::current_exe().expect("a program has a path");
-    let binary = test
-        .parent()
-        .expect("a program is in a folder")
-        .with_file_name("ottla");
+    let binary = crate::programs().join("ottla");
     assert!(
         binary.is_file(),
         "{} is missing: `cargo test --no-run` builds it",

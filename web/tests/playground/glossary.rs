@@ -54,7 +54,7 @@ fn english_terms<'a>(sentence: &str, terms: &[&'a str]) -> Vec<&'a str> {
 
 #[test]
 fn korean_sentences_use_the_glossary() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new("..");
     let glossary = fs::read_to_string(root.join("docs/korean.md")).unwrap();
     let rows = glossary
         .lines()
@@ -67,7 +67,7 @@ fn korean_sentences_use_the_glossary() {
 
     let mut faults = Vec::new();
     for path in FOLDERS.iter().flat_map(|folder| files(&root.join(folder))) {
-        let name = path.strip_prefix(&root).unwrap().display().to_string();
+        let name = path.strip_prefix(root).unwrap().display().to_string();
         if name.contains("tests") || !(name.ends_with(".rs") || name.ends_with(".json")) {
             continue;
         }

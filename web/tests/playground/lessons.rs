@@ -166,7 +166,7 @@ fn a_command_in_a_hint_can_be_typed_as_it_stands() {
 
 #[test]
 fn the_list_names_every_file_by_its_titles() {
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../www/lessons")).unwrap();
+    let files = std::fs::read_dir("../www/lessons").unwrap();
     assert_eq!(
         files.count(),
         all(Lang::Ko).count() + 1,

@@ -25,11 +25,7 @@ fn chosen_lessons() -> impl Iterator<Item = u8> {
 }
 
 fn file(number: u8) -> String {
-    std::fs::read_to_string(format!(
-        "{}/../www/lessons/{number}.json",
-        env!("CARGO_MANIFEST_DIR")
-    ))
-    .unwrap()
+    std::fs::read_to_string(format!("../www/lessons/{number}.json")).unwrap()
 }
 
 fn lesson(number: u8) -> Lesson {

@@ -2,8 +2,8 @@
 
 use crate::page::{self, Quality};
 use crate::phase::Given;
-use crate::shell::{Outcome, command, run};
-use crate::suites::build_server;
+use crate::shell::{Outcome, run};
+use crate::suites::{build_server, in_node};
 use crate::tools;
 
 pub fn gate(given: &Given) -> Outcome {
@@ -22,7 +22,7 @@ pub fn deep(given: &Given) -> Outcome {
 
 fn visit(quality: Quality, runs: &[&str], given: &Given) -> Outcome {
     build_server()?;
-    let mut visit = command(["node", "tests/browser/console.mjs"]);
+    let mut visit = in_node(["tests/browser/console.mjs"]);
     visit.arg(quality.folder()).args(runs);
     run(visit, given.limit)
 }

@@ -70,7 +70,8 @@ impl Progress {
                         minutes(self.begun.elapsed())
                     ));
                 }
-                sleep(Duration::from_millis(100));
+                // Short, so that the result is linked before a waiting Cargo can replace it.
+                sleep(Duration::from_millis(10));
             }
 
             if !child.wait()?.success() {

@@ -10,12 +10,7 @@ use crate::plugins::worker::{Worker, consume, produce};
 
 fn with_examples() -> Worker {
     Worker::start(&[], |plugins| {
-        let examples = std::env::current_exe()
-            .unwrap()
-            .ancestors()
-            .nth(2)
-            .unwrap()
-            .join("examples");
+        let examples = ottla_tests::programs().join("examples");
         for name in ["counter_source", "number_sink"] {
             assert!(
                 examples.join(name).exists(),

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 /// A file beside this one.
 pub fn file(name: &str) -> String {
-    format!("{}/tests/plugins/{name}", env!("CARGO_MANIFEST_DIR"))
+    let folder = ottla_tests::root().join("libs/connect-api/tests/plugins");
+    folder.join(name).display().to_string()
 }
 
 /// The folder of Debezium's JARs for MariaDB.

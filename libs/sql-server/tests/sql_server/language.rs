@@ -67,7 +67,7 @@ fn play(port: u16, site: Option<&Site>, files: &[&str]) {
         } else {
             "postgresql"
         });
-        let path = format!("{}/tests/language/{file}.slt", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("tests/language/{file}.slt");
         runner
             .run_file(path)
             .unwrap_or_else(|error| panic!("{}", error.display(false)));

@@ -316,7 +316,7 @@ fn reference() -> String {
 
 #[test]
 fn the_reference_is_made_from_the_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sql/functions.md");
+    let path = "../../docs/sql/functions.md";
     if std::env::var_os("OTTLA_TEST_WRITE_DOCS").is_some() {
         std::fs::write(path, reference()).unwrap();
     }
