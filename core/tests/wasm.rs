@@ -5,7 +5,7 @@
 
 #![cfg(target_arch = "wasm32")]
 
-use ottla_core::sim::scenario::{Scenario, run};
+use ottla_sim::cluster::{Preset, Scenario, Trim, play};
 use wasm_bindgen_test::{console_log, wasm_bindgen_test, wasm_bindgen_test_configure};
 
 wasm_bindgen_test_configure!(run_in_browser);
@@ -30,7 +30,10 @@ fn seeds_do_what_they_do_natively() {
         };
         let seed = seed.parse().expect("a seed is a number");
         assert_eq!(
-            format!("{:016x}", run(seed, None).hash),
+            format!(
+                "{:016x}",
+                play(Preset::Broker, seed, None, Trim::default()).hash
+            ),
             hash,
             "seed {seed}"
         );
@@ -43,7 +46,7 @@ fn seeds_do_what_they_do_natively() {
 #[wasm_bindgen_test]
 fn seeds_keep_their_promises_and_clones_go_on_the_same_way() {
     for seed in 0..SEEDS {
-        let mut scenario = Scenario::new(seed, None);
+        let mut scenario = Scenario::start(Preset::Broker, seed, None, Trim::default());
         for _ in 0..7 {
             scenario.step();
         }

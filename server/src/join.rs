@@ -14,7 +14,7 @@ use ottla_broker::node::{self, joining, membership};
 use ottla_broker::store::lock::DirectoryLocks;
 use ottla_client::Target;
 use ottla_client::balancer::Report;
-use ottla_link::internal::create_default_folder;
+use ottla_link::process::create_default_folder;
 use ottla_node::config::{self, BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::{FirstVoters, FormatOptions};
 

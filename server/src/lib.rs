@@ -27,7 +27,6 @@ mod output;
 mod parts;
 mod port;
 mod recover;
-mod released;
 mod rest;
 #[cfg(feature = "s3")]
 mod s3;
@@ -38,9 +37,6 @@ mod streams_demos;
 mod testing;
 pub mod tools;
 mod up;
-
-#[doc(hidden)]
-pub use self::released::*;
 
 /// The version of this binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

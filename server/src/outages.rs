@@ -5,7 +5,7 @@ use std::sync::{Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use ottla_client::Target;
-use ottla_link::internal::reachability::{self, Cause, Outage};
+use ottla_link::reachability::{self, Cause, Outage};
 use ottla_part::terminal::escape;
 
 const POLL: Duration = Duration::from_millis(100);

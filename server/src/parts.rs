@@ -116,7 +116,7 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     }
     if command.name == LAKE.command {
         // Its writers move between threads, and each would keep the buffers of a commit.
-        ottla_broker::memory::keep_few_heaps();
+        ottla_broker::system::keep_few_heaps();
     }
     if CLIENTS.contains(&command.name) {
         outages::warn_in_background();

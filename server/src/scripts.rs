@@ -7,8 +7,6 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use ottla_broker::system;
-#[doc(hidden)]
-pub use ottla_broker::system::called;
 use ottla_tools::ZOOKEEPER_SHELL;
 
 use crate::output::{print_failure, print_success};
@@ -157,7 +155,7 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
 /// Returns the installation directory `DIR` if the program was invoked as `DIR/bin/{name}`. If it
 /// was invoked under another name, returns an empty path, meaning the working directory.
 fn installation_dir(name: &str) -> PathBuf {
-    let called = called();
+    let called = system::called();
     let is_script = called.file_stem().is_some_and(|stem| stem == name);
     let bin = if is_script {
         called.parent().map(|bin| {

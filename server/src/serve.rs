@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use ottla_broker::logging;
 use ottla_broker::node::{self, joining};
-use ottla_link::internal::create_default_folder;
+use ottla_link::process::create_default_folder;
 use ottla_link::{providers, text};
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 

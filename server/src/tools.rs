@@ -29,9 +29,7 @@ use ottla_link::link::Dialer;
 use ottla_link::links::Links;
 use ottla_link::{providers, text};
 
-#[doc(hidden)]
-pub use crate::output::end;
-use crate::output::{exit_code, print};
+use crate::output::{end, exit_code, print};
 
 /// The most input lines that are read ahead of the delivered records.
 const LINES_AHEAD: usize = 10_000;

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use ottla_broker::driver::outbox::Outbox;
+use ottla_broker::driver::service::{Peer, Service, Session};
+use ottla_broker::store::{File, FileStore};
 use ottla_client::network::Target;
 use ottla_log::store::LogStore as _;
 use ottla_node::broker::quotas::ConnectionLimits;
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_node::machine::{Chunk, Frame};
-use ottla_server::outbox::Outbox;
-use ottla_server::service::{Peer, Service, Session};
-use ottla_server::store::{File, FileStore};
 use tokio::sync::Notify;
 
 /// A node with these settings.

@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use ottla_base::feed::{self, Feed};
 use ottla_base::ids::{NodeId, TopicPartition};
 use ottla_base::trace::TraceEvent;
-use ottla_server::store::FileStore;
+use ottla_broker::store::FileStore;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};

@@ -4,6 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use ottla_broker::driver::dispatcher::Dispatcher;
+use ottla_broker::driver::{Clock, Driver, Surroundings};
+use ottla_broker::http::visitors::Visitors;
+use ottla_broker::http::{self, Web};
+use ottla_broker::listeners::kafka::{KafkaListener, Limits, Stops};
+use ottla_broker::memory::Memory;
+use ottla_broker::store::Durable;
+use ottla_link::compressors::compressors;
 use ottla_log::record::compression::Compressors;
 use ottla_log::record::{BatchBuilder, BatchOptions, batches};
 use ottla_node::config::{BrokerConfig, Origin, Setting};
@@ -14,14 +22,6 @@ use ottla_protocol::messages::produce_request::{
 use ottla_protocol::{
     Decoder, Encoder, Message, Piece, Records, Request, ResponseHeader, encode_request,
 };
-use ottla_server::compressors::compressors;
-use ottla_server::dispatcher::Dispatcher;
-use ottla_server::driver::{Clock, Driver, Surroundings};
-use ottla_server::http::{self, Web};
-use ottla_server::kafka_listener::{KafkaListener, Limits, Stops};
-use ottla_server::memory::Memory;
-use ottla_server::store::Durable;
-use ottla_server::visitors::Visitors;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::echo::{Echo, WAITING_MAX, configured};
 use bytes::{BufMut as _, BytesMut};
-use ottla_server::dispatcher::Dispatcher;
-use ottla_server::kafka_listener::{KafkaListener, Limits, Stops};
+use ottla_broker::driver::dispatcher::Dispatcher;
+use ottla_broker::listeners::kafka::{KafkaListener, Limits, Stops};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;

@@ -1,6 +1,6 @@
 //! `/metrics`: the counters reflect a node's activity.
 
-use ottla_server::store::FileStore;
+use ottla_broker::store::FileStore;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

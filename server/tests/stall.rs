@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
+use ottla_broker::store::{Durable, File, FileStore, Slice};
 use ottla_log::store::{Entry, LogStore, StoreError};
 use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
-use ottla_server::store::{Durable, File, FileStore, Slice};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -2,9 +2,9 @@
 
 use std::io::IoSlice;
 
+use ottla_broker::store::FileStore;
 use ottla_log::MemoryStore;
 use ottla_log::store::{Entry, LogStore, StoreError};
-use ottla_server::store::FileStore;
 
 #[test]
 fn files() {

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use ottla_core::broker::quotas::{Quotas, Use, Windows};
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::controller::mutation_quotas::{Asker, MutationQuotas};
-use ottla_core::coordinator::Token;
-use ottla_core::ids::ConnectionId;
-use ottla_core::metadata::quotas::QuotaKind;
-use ottla_core::metadata::{MetadataImage, Published};
-use ottla_core::rng::Rng;
-use ottla_core::time::Instant;
+use ottla_base::ids::ConnectionId;
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_node::broker::quotas::{Quotas, Use, Windows};
+use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::controller::mutation_quotas::{Asker, MutationQuotas};
+use ottla_node::coordinator::Token;
+use ottla_node::metadata::quotas::QuotaKind;
+use ottla_node::metadata::{MetadataImage, Published};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{ClientQuotaRecord, client_quota_record::EntityData};
 use ottla_tests::program::{java, run_with};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_core::config::{
+use ottla_node::config::{
     BrokerConfig, ConfigSource, DescribedConfig, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_group, describe_topic, file_settings,
 };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_core::config::{
+use ottla_node::config::{
     Bounds, ConfigKey, Importance, Preset, Scope, UpdateMode, broker_synonyms, group_synonym, keys,
     topic_synonyms,
 };

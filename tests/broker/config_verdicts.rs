@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_core::config::{Scope, key, parse_properties};
+use ottla_node::config::{Scope, key, parse_properties};
 use ottla_tests::program::{class_path, command, run, run_with};
 use ottla_tests::recorded;
 

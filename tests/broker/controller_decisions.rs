@@ -14,17 +14,17 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::controller::{ControllerRequest, ControllerResponse, Decisions, QuorumFacts};
-use ottla_core::coordinator::{Append, Appended, Runtime, Token};
-use ottla_core::ids::ConnectionId;
-use ottla_core::metadata::{
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Planted;
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::controller::{ControllerRequest, ControllerResponse, Decisions, QuorumFacts};
+use ottla_node::coordinator::{Append, Appended, Runtime, Token};
+use ottla_node::metadata::{
     ConfigResourceType, MetadataImage, MetadataRecord, MetadataState, MetadataVersion,
     PartitionRegistration, record,
 };
-use ottla_core::rng::Rng;
-use ottla_core::sim::mutation::Planted;
-use ottla_core::time::{Instant, Now};
 use ottla_protocol::messages::*;
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, TopicRecord};
 use ottla_protocol::{Bytes, Encoder, ErrorCode, Message, Request, Uuid};

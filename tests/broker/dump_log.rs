@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ottla_core::record::compression::CompressionType;
-use ottla_core::record::{
+use ottla_log::record::compression::CompressionType;
+use ottla_log::record::{
     BatchBuilder, BatchOptions, Compressors, ControlRecordType, EndTxnMarker, TimestampType,
 };
 use ottla_protocol::records::embedded::consumer_protocol_assignment::TopicPartition;

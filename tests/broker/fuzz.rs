@@ -2,7 +2,7 @@
 
 use std::{env, thread};
 
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
 use ottla_tests::fuzz::ENTRIES;
 
 /// The inputs per target. `OTTLA_FUZZ_COUNT` deepens a run, `OTTLA_FUZZ_SEED` repeats one.

@@ -19,8 +19,8 @@ use std::ops::Range;
 use std::time::Duration;
 use std::{env, thread};
 
-use ottla_core::coordinator::group::{GroupRequest, GroupResponse};
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
+use ottla_node::coordinator::group::{GroupRequest, GroupResponse};
 use ottla_protocol::ErrorCode;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded::{self, Source};

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
 use ottla_tests::peer::Kind::{Kafka, Ottla};
 use ottla_tests::peer::cluster::{Cluster, Roles};
 use ottla_tests::program::{Dialogue, java};

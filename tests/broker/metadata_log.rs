@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use ottla_core::broker::RequestContext;
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::controller::{self, ControllerEvent, ControllerRequest};
-use ottla_core::coordinator::Token;
-use ottla_core::ids::ConnectionId;
-use ottla_core::log::{LogStore, MemoryStore};
-use ottla_core::machine::{Cx, Effect, Effects, SyncOutcome};
-use ottla_core::record::Compressors;
-use ottla_core::rng::Rng;
-use ottla_core::time::Now;
-use ottla_core::trace::Traces;
+use ottla_base::ids::ConnectionId;
+use ottla_base::rng::Rng;
+use ottla_base::time::Now;
+use ottla_base::trace::Traces;
+use ottla_log::record::Compressors;
+use ottla_log::{LogStore, MemoryStore};
+use ottla_node::broker::RequestContext;
+use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::controller::{self, ControllerEvent, ControllerRequest};
+use ottla_node::coordinator::Token;
+use ottla_node::machine::{Cx, Effect, Effects, SyncOutcome};
 use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };

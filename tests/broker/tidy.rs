@@ -210,7 +210,7 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
 #[test]
 fn no_module_of_a_node_imports_a_higher_one() {
     const FLOORS: &str = "config metadata security request authorizer loggers incidents metrics rate remote \
-        close_cause effect quorum coordinator replicated_log replication partition controller zookeeper broker machine=broker recovery internal";
+        close_cause effect quorum coordinator replicated_log replication partition controller zookeeper broker machine=broker recovery";
     report(&imports_upwards("core/node/src/", FLOORS));
 }
 
@@ -219,7 +219,7 @@ fn no_room_of_the_server_imports_a_higher_one() {
     const ROOMS: &str =
         "sync system logging memory store remote security driver lag listeners http node console";
     const COMMANDS: &str = "help output outages child port data_folder default_cluster java_options s3 serve join=serve recover parts lag rest everyday demo capture format certs keys tools up streams_demos classes \
-        scripts=classes testing completions install container commands cli released";
+        scripts=classes testing completions install container commands cli";
     report(
         &[
             imports_upwards("server/broker/src/", ROOMS),
@@ -384,58 +384,31 @@ fn every_suite_with_ignored_tests_is_in_a_phase() {
     report(&faults);
 }
 
-/// Programs may match on all variants of an exhaustive enum, so once released it can never grow.
+/// All other crates change freely, so these attributes would only get in the compiler's way.
 #[test]
-fn a_new_public_enum_can_grow_or_says_why_not() {
-    const MAY_GROW: [&str; 4] = ["core/node/", "core/sim/", "server/broker/", "xtask/"];
-    let released = include_str!("../../xtask/released/enums.txt");
-    let mut faults = Vec::new();
-    for (file, text) in rust_files() {
-        let Some((package, _)) = file.split_once("/src/") else {
-            continue;
-        };
-        if MAY_GROW.iter().any(|folder| file.starts_with(folder)) {
-            continue;
-        }
+fn only_the_public_crates_hide_items_or_leave_room_for_more() {
+    const PUBLIC: [&str; 4] = [
+        "libs/connect-api/",
+        "libs/kafka/",
+        "libs/schema/",
+        "libs/streams/",
+    ];
+    const REEXPORTED: [&str; 4] = [
+        "core/auth/src/keys.rs",
+        "core/client/src/consumer/assignment.rs",
+        "core/client/src/consumer/chosen_commits.rs",
+        "core/protocol/",
+    ];
+    let mut files = rust_files();
+    files.retain(|(name, _)| {
+        !PUBLIC
+            .iter()
+            .chain(&REEXPORTED)
+            .any(|path| name.starts_with(path))
+    });
 
-        let listed = released
-            .lines()
-            .find_map(|line| line.strip_prefix(package)?.strip_prefix(": "));
-        let is_new = |name: &&str| {
-            listed
-                .unwrap_or_default()
-                .split(' ')
-                .all(|known| known != *name)
-        };
-        let advice =
-            "make it private or #[non_exhaustive], or write `// Exhaustive: REASON` above it";
-        let names = exhaustive_enums(&text).into_iter().filter(is_new);
-        faults.extend(names.map(|name| format!("{file}: {name}: {advice}")));
-    }
-    report(&faults);
-}
-
-/// Returns the names of the public enums that are exhaustive without a stated reason.
-fn exhaustive_enums(source: &str) -> Vec<&str> {
-    let mut names = Vec::new();
-    let mut is_excused = false;
-    for line in source.lines().map(str::trim) {
-        if line.starts_with("#[") || line.starts_with("//") {
-            is_excused |= line == "#[non_exhaustive]" || line.contains("// Exhaustive: ");
-        } else if !std::mem::take(&mut is_excused)
-            && let Some(rest) = line.strip_prefix("pub enum ")
-        {
-            names.extend(rest.split([' ', '<']).next());
-        }
-    }
-    names
-}
-
-#[test]
-fn an_attribute_or_a_reason_excuses_only_the_next_enum() {
-    let source = "#[non_exhaustive]\n#[derive(Debug)]\npub enum A {}\npub enum B<T> {}\n\
-        // Exhaustive: a bit has two values.\npub enum C {}\npub(crate) enum D {}";
-    assert_eq!(exhaustive_enums(source), ["B"]);
+    let attributes = ["doc(hidden)", "non_exhaustive"].map(|name| format!("#[{name}]"));
+    report(&lines_with(&files, &attributes));
 }
 
 fn without_comment(line: &str) -> &str {

@@ -1,6 +1,6 @@
 //! Whole runs of the simulated cluster. The smaller simulators have theirs among their unit tests.
 
-use ottla_core::sim::cluster::{Preset, Trim, play};
+use ottla_sim::cluster::{Preset, Trim, play};
 
 /// The phase `sim` plays the seeds from 0 on.
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_core::sim::cluster::Trim;
+use ottla_sim::cluster::Trim;
 
 use super::kinds;
 use super::runner::{Kind, each, run_guarded, seeds};

@@ -1,10 +1,10 @@
 //! The kinds of worlds that the simulator knows.
 
-use ottla_core::sim::checks::Checker;
-use ottla_core::sim::cluster::{Feature, Preset, Protocols};
-use ottla_core::sim::mutation::Mutation;
-use ottla_core::sim::playground::visitor::{self, Acks};
-use ottla_core::sim::{Tally, cluster, ensemble, one_log, quorum};
+use ottla_base::planted::Mutation;
+use ottla_playground::visitor::{self, Acks};
+use ottla_sim::checks::Checker;
+use ottla_sim::cluster::{Feature, Preset, Protocols};
+use ottla_sim::{Tally, cluster, ensemble, one_log, quorum};
 
 use super::runner::{Coverage, Kind, Shown, named};
 

@@ -1,6 +1,6 @@
 //! The outcome of every lesson, as links. The page must reproduce them.
 
-use ottla_core::sim::playground::{Lesson, Session, type_lines};
+use ottla_playground::{Lesson, Session, type_lines};
 
 /// A visitor's thinking time for a question that does not stop the clock, virtual µs. Long enough
 /// for the page to notice the question.

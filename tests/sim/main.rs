@@ -14,8 +14,7 @@ mod runner;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ottla_core::sim::cluster::Trim;
-use ottla_core::sim::scenario::run;
+use ottla_sim::cluster::{Preset, Trim, play};
 use runner::Kind;
 
 const USAGE: &str =
@@ -146,7 +145,10 @@ fn main() -> ExitCode {
 /// `seed:hash` for every seed, in order: what the same seeds in WebAssembly are compared with.
 fn hashes(options: &Options) -> bool {
     let words: Vec<String> = (options.from..options.from + options.seeds)
-        .map(|seed| format!("{seed}:{:016x}", run(seed, None).hash))
+        .map(|seed| {
+            let report = play(Preset::Broker, seed, None, Trim::default());
+            format!("{seed}:{:016x}", report.hash)
+        })
         .collect();
     println!("{}", words.join(" "));
     true

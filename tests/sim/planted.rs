@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use ottla_core::sim::cluster::Trim;
-use ottla_core::sim::mutation::Mutation;
+use ottla_base::planted::Mutation;
+use ottla_sim::cluster::Trim;
 
 use super::runner::{Kind, each, run_guarded};
 

@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_core::sim::cluster::{Trim, shrink};
-use ottla_core::sim::mutation::Mutation;
+use ottla_base::planted::Mutation;
+use ottla_sim::cluster::{Trim, shrink};
 
 /// Shorter runs need neither inject every kind of fault nor exercise every checker.
 const SEEDS_FOR_EVERYTHING: u64 = 1_000;

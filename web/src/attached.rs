@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use ottla_core::client::{LinkEffect, LinkEvent};
-use ottla_core::feed::{self, Feed, FrameError};
-use ottla_core::sim::playground::{Attached, Line, Sheet};
+use ottla_base::feed::{self, Feed, FrameError};
+use ottla_client::{LinkEffect, LinkEvent};
+use ottla_playground::{Attached, Line, Sheet};
 use web_sys::DedicatedWorkerGlobalScope;
 
 use crate::infra::scope::{Work, scope, serve, wall_ms};

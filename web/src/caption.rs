@@ -85,7 +85,6 @@ impl Caption {
 
     /// Builds the cluster diagram's caption. In order of priority, it describes a lost controller
     /// quorum, the `event`, or the state of `topic`, the topic that the user last worked with.
-    #[doc(hidden)]
     pub fn about(lang: Lang, view: &View, event: Option<&Event>, topic: Option<&str>) -> Self {
         let (sentence, numbers) = match (quorum::lost(view), event) {
             (Some((well, all)), _) => (

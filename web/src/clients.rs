@@ -40,7 +40,6 @@ pub fn name(view: &View, client: &ClientView) -> String {
 
 /// Translates the words `producer` and `consumer` in a space-separated list of client names into
 /// the page's language.
-#[doc(hidden)]
 pub fn translated(lang: Lang, names: &str) -> String {
     let word = |word| match word {
         "producer" => lang.pick("프로듀서", "producer"),

@@ -498,7 +498,7 @@ mod tests {
             .iter()
             .map(|(name, _)| name.trim_end_matches(".sh"))
             .collect();
-        assert_eq!(known, ottla_core::tools::TOOLS.into());
+        assert_eq!(known, ottla_tools::TOOLS.into());
     }
 
     #[test]

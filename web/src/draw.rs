@@ -401,7 +401,6 @@ impl Scale {
 
     /// Tells whether the record at `offset` is among the newest, which the log diagram draws
     /// individually.
-    #[doc(hidden)]
     pub fn shows(&self, offset: i64) -> bool {
         offset >= self.first
     }

@@ -52,7 +52,6 @@ pub fn run() {
 
 /// Starts the full simulation engine, with Connect and SQL supplied in `parts`. The page first
 /// loads a smaller engine without them, whose session this engine takes over.
-#[doc(hidden)]
 pub fn run_with(parts: Box<dyn Parts>) {
     let scope = scope();
     let engine = Rc::new(RefCell::new(Engine {

@@ -2,12 +2,11 @@
 
 use std::sync::LazyLock;
 
-use crate::i18n::{Lang, Text};
-use crate::playground::internal::Course;
+use crate::i18n::Lang;
+use crate::playground::Course;
 use crate::playground::{Input, Lesson, LessonText, Recording};
 
 /// The file of the lesson that is listed first, as lesson 0. In a link 0 means no lesson.
-#[doc(hidden)]
 pub const FIRST_STEPS: u8 = 100;
 
 /// The index as it was at the build. The page shows it until the host's own has loaded.
@@ -16,7 +15,6 @@ static BUILT_IN: LazyLock<Course> = LazyLock::new(|| {
 });
 
 /// Returns the list of the built-in lessons.
-#[doc(hidden)]
 pub fn built_in() -> &'static Course {
     &BUILT_IN
 }
@@ -29,23 +27,8 @@ pub fn all(lang: Lang) -> impl Iterator<Item = (u8, &'static str)> {
 }
 
 /// Returns the number that the page shows for a lesson.
-#[doc(hidden)]
 pub fn label(number: u8) -> u8 {
     if number == FIRST_STEPS { 0 } else { number }
-}
-
-/// Returns the title of the chapter of release 0.1.1 that begins with lesson `number`.
-pub fn chapter_from(number: u8) -> Option<Text> {
-    match number {
-        1 => Some(Text::ChapterLog),
-        4 => Some(Text::ChapterGroups),
-        8 => Some(Text::ChapterReplicas),
-        15 => Some(Text::ChapterKeeping),
-        17 => Some(Text::ChapterStreams),
-        21 => Some(Text::ChapterOperating),
-        25 => Some(Text::ChapterMore),
-        _ => None,
-    }
 }
 
 /// Tells whether the lesson with this number is about stream processing.

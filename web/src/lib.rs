@@ -1,6 +1,6 @@
 //! The playground: a cluster in a browser tab.
 //!
-//! Two programs are built from this crate. `engine` runs the world ([`ottla_core`]'s simulator with
+//! Two programs are built from this crate. `engine` runs the world (the simulator with
 //! brokers, clients and command lines) in a Web Worker, or, where the page asks for it
 //! ([`attached`]), shows the cluster of the server that the page came from. `page` draws what the
 //! engine reports and sends it what the visitor types; it is there before the engine is. They speak
@@ -16,7 +16,6 @@ pub mod layout;
 pub mod lessons;
 pub mod link;
 pub mod opening;
-#[doc(hidden)]
 pub mod overview;
 pub mod pace;
 pub mod quorum;
@@ -40,4 +39,4 @@ pub mod infra;
 mod reporter;
 
 /// The engine that the worker runs and the snapshots that it reports.
-pub use ottla_core::sim::playground;
+pub use ottla_playground as playground;

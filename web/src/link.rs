@@ -4,7 +4,7 @@
 //! starts with [`SCHEMA`], eight bytes, little endian; a peer that was built from other types is
 //! recognised before anything is decoded.
 
-use ottla_core::feed::{self, FrameError};
+use ottla_base::feed::{self, FrameError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::playground::parts::Boards;
@@ -73,7 +73,6 @@ pub enum Command {
     /// Subscribes to a [`Report::Looked`] for each change of these details.
     Look(Look),
     /// From now on [`Report::Annotations`] are for this language and width.
-    #[doc(hidden)]
     Sheet(Sheet),
 }
 
@@ -119,10 +118,8 @@ pub enum Report {
     /// The input that is about to be applied, with its index.
     Next(u32, Recorded),
     /// The pictures of Connect and SQL.
-    #[doc(hidden)]
     Boards(Box<Boards>),
     /// The annotations have changed. Their view follows.
-    #[doc(hidden)]
     Annotations(Box<Annotations>),
 }
 

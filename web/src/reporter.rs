@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use ottla_core::sim::playground::Playground;
+use ottla_playground::Playground;
 use wasm_bindgen::JsValue;
 use web_sys::DedicatedWorkerGlobalScope;
 

@@ -6,7 +6,6 @@ use crate::playground::{NodeLayout, View};
 /// Returns the nodes for the scenario that has these lines. The controller is none of the brokers,
 /// so any of them may stop. Only [`Setup::Acks`] has three brokers that are controllers too: its
 /// paused followers stay in the ISR because they stall the quorum.
-#[doc(hidden)]
 pub fn scenario_nodes(lines: &[String]) -> NodeLayout {
     if lines == Setup::Acks.lines() {
         NodeLayout::Combined(3)
@@ -26,7 +25,8 @@ pub enum Setup {
     Down,
     More,
     Streams,
-    /// `acks=1` against `acks=all`. It came after [`Setup::ALL`] was released.
+    /// `acks=1` against `acks=all`. The page's header does not offer it, so [`Setup::ALL`]
+    /// lacks it.
     Acks,
 }
 
@@ -41,7 +41,6 @@ impl Setup {
     ];
 
     /// The topic of the world that the page opens with.
-    #[doc(hidden)]
     pub const FIRST_TOPIC: &str = "orders";
 
     /// Returns the scenario's name in the URL.

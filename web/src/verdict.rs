@@ -8,7 +8,6 @@ use crate::playground::{GroupPast, OffsetView};
 const STALL_US: u64 = 12_000_000;
 
 /// An assessment of a group's progress on a partition, made from its lag over time.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Fine,
@@ -18,7 +17,6 @@ pub enum Verdict {
 
 /// Judges a group's progress on a partition from its lag over time, and returns the verdict with
 /// its reason. `is_owned` says whether a member has the partition.
-#[doc(hidden)]
 pub fn verdict(offset: &OffsetView, is_owned: bool, past: &GroupPast) -> (Verdict, Text) {
     if offset.lag <= 0 {
         return (Verdict::Fine, Text::CaughtUp);

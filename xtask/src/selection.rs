@@ -4,23 +4,6 @@ use crate::phase::Phase;
 use crate::shell::{Failure, Outcome};
 use crate::{parts, phases};
 
-/// Names of earlier releases for a phase's short form, besides `parts-NAME`.
-const SHORT_ALIASES: [(&str, &str); 4] = [
-    ("ignored-unit", "slow"),
-    ("lesson-answers", "lessons"),
-    ("tutorial", "manual"),
-    ("visit", "browser"),
-];
-
-/// Names of earlier releases for a phase's deep form.
-const DEEP_ALIASES: [(&str, &str); 5] = [
-    ("engines", "values"),
-    ("migration-deep", "migration"),
-    ("seeds", "sim"),
-    ("testing-deep", "testing"),
-    ("tiers", "tiered"),
-];
-
 /// A phase in one of its two forms.
 #[derive(Clone, Copy)]
 pub struct Form {
@@ -86,16 +69,7 @@ fn all() -> impl Iterator<Item = Form> {
 
 /// Returns the one or two forms that a name stands for.
 pub fn named(name: &str) -> Outcome<Vec<Form>> {
-    let has_name = |form: &Form| {
-        let own = form.phase.name;
-        let is_alias = if form.is_deep {
-            DEEP_ALIASES.contains(&(name, own))
-        } else {
-            SHORT_ALIASES.contains(&(name, own)) || name.strip_prefix("parts-") == Some(own)
-        };
-        name == own || is_alias
-    };
-    let forms = Vec::from_iter(all().filter(has_name));
+    let forms = Vec::from_iter(all().filter(|form| form.phase.name == name));
     if forms.is_empty() {
         return Err(Failure::usage(format!(
             "no phase `{name}`; `cargo xtask test --list` names them"
@@ -126,17 +100,6 @@ mod tests {
         assert_eq!(only("sql", true), ("sql", true));
         assert_eq!(only("jepsen", false), ("jepsen", true));
         assert_eq!(only("fmt", true), ("fmt", false));
-    }
-
-    #[test]
-    fn a_former_name_keeps_its_form() {
-        assert_eq!(only("parts-sql", true), ("sql", false));
-        for (former, name) in SHORT_ALIASES {
-            assert_eq!(only(former, true), (name, false));
-        }
-        for (former, name) in DEEP_ALIASES {
-            assert_eq!(only(former, false), (name, true));
-        }
     }
 
     #[test]

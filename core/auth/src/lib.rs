@@ -12,26 +12,20 @@ mod mechanism;
 pub mod oauth;
 pub mod properties;
 pub mod scram;
-#[doc(hidden)]
 pub mod secrets;
 mod security_protocol;
-#[doc(hidden)]
 pub mod spelling;
-#[doc(hidden)]
 pub mod subnet;
 pub mod text;
 mod user;
 
 pub use self::keys::Keys;
-#[doc(hidden)]
 pub use self::keys::NodeSettings;
 pub use self::mechanism::Mechanism;
 pub use self::security_protocol::SecurityProtocol;
 pub use self::user::User;
 
 /// The start of an HTTP response that names a missing ACL. The console reads the ACL behind it.
-#[doc(hidden)]
 pub const NEEDS_PERMISSION: &str = "this needs the permission ";
 /// The `WWW-Authenticate` of Ottla's servers, whose users are those of Kafka.
-#[doc(hidden)]
 pub const CHALLENGE: &str = r#"Basic realm="Ottla", charset="UTF-8""#;

@@ -56,7 +56,6 @@ pub fn expiry(token: &str) -> Option<Timestamp> {
 }
 
 /// Returns the user that a token names, without verifying the token.
-#[doc(hidden)]
 pub fn subject(token: &str) -> Option<String> {
     json(token.split('.').nth(1)?)?
         .text("sub")
@@ -69,13 +68,11 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Decodes a token's header or payload into JSON.
-#[doc(hidden)]
 pub fn json(part: &str) -> Option<Json> {
     Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
 }
 
 /// Returns a JWT time claim, such as `exp`, converted from seconds to ms.
-#[doc(hidden)]
 pub fn time(claims: &Json, name: &str) -> Option<Timestamp> {
     let Json::Word(seconds) = claims.get(name)? else {
         return None;

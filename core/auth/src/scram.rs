@@ -138,7 +138,6 @@ fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
 
 /// The parsed `client-first-message` of a SCRAM exchange.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Hello {
     pub name: String,
     /// The user that the client wants to act as, or empty.

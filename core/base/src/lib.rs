@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod backoff;
 pub mod feed;
 pub mod ids;
@@ -11,7 +10,6 @@ pub mod planted;
 pub mod rng;
 pub mod small_map;
 pub mod time;
-#[doc(hidden)]
 pub mod time_pattern;
 pub mod trace;
 pub mod tree;

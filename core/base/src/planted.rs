@@ -198,7 +198,6 @@ pub enum Mutation {
 
 impl Mutation {
     /// The bugs of tiered storage.
-    #[doc(hidden)]
     pub const TIERING: &[Self] = &[
         Self::UnfinishedCopyCounted,
         Self::LaterAbortsIgnored,
@@ -208,7 +207,6 @@ impl Mutation {
     ];
 
     /// The bugs that show when a cluster grows and shrinks.
-    #[doc(hidden)]
     pub const BALANCER: &[Self] = &[
         Self::AddedReplicaTrusted,
         Self::ReplicaDroppedFirst,

@@ -17,7 +17,6 @@ use ottla_protocol::messages::{
 pub const ABSENT: &str =
     "The active controller has no balancer: it is Apache Kafka's, or an earlier Ottla's.";
 /// A line after a [`Report`]'s, if the cluster's remote store has its marker.
-#[doc(hidden)]
 pub const MARKED_STORE: &str = "store\tmarked\n";
 const STATUS: &str = "@status";
 const VERSION: &str = "balancer 1";
@@ -129,9 +128,7 @@ pub struct Node {
 
 /// The software version of each node that has registered one. It is sent as extra lines after the
 /// text of the balancer's [`Report`].
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeVersions(Vec<(i32, String)>);
 
 impl NodeVersions {

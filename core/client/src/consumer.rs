@@ -7,7 +7,7 @@ mod commits;
 mod fetching;
 mod gaps;
 mod lookups;
-pub(crate) mod open_batch;
+mod open_batch;
 mod rebalance;
 mod truncation;
 
@@ -26,6 +26,7 @@ use self::chosen_commits::ExplicitCommits;
 pub use self::chosen_commits::{CommitId, CommittedOffset};
 use self::commits::FinalCommit;
 pub use self::gaps::{Gap, GapCause};
+pub use self::open_batch::OpenBatch;
 use self::open_batch::OpenBatch;
 pub use self::rebalance::Rebalance;
 use self::rebalance::Rebalances;
@@ -93,7 +94,6 @@ impl Default for ConsumerConfig {
 /// A consumer's settings beyond Kafka's own: its limit of buffered records and its backoff for
 /// coordinator lookups.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ConsumerOptions {
     /// Fetching pauses while this many records, or `fetch.max.bytes` of them, are buffered.
     pub buffered_records_max: usize,

@@ -41,7 +41,6 @@ const DEFAULT_CONFIG_SOURCE: i8 = 5;
 /// A broker's health problems, each a cause and a message. They travel as one value in a
 /// DescribeConfigs response, with a tab-separated line for each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BrokerHealth {
     pub problems: Vec<(String, String)>,
 }

@@ -9,14 +9,10 @@
 
 pub mod admin;
 pub mod assignor;
-#[doc(hidden)]
 pub mod balancer;
 pub mod cluster;
 pub mod consumer;
-#[doc(hidden)]
 pub mod health;
-#[doc(hidden)]
-pub mod internal;
 pub mod membership;
 pub mod network;
 pub mod partitioner;
@@ -24,7 +20,7 @@ pub mod producer;
 pub mod properties;
 pub mod session;
 pub mod share_consumer;
-mod topic_creation;
+pub mod topic_creation;
 
 pub use cluster::Cluster;
 pub use consumer::{AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord};

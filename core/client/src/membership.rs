@@ -6,7 +6,6 @@ mod embedded;
 
 use bytes::Bytes;
 pub use consumer_protocol::GroupProtocol;
-#[doc(hidden)]
 pub use embedded::EmbeddedStep;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;

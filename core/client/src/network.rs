@@ -380,7 +380,6 @@ impl Network {
 
     /// Sends a request as [`Network::send_on`] does, but on one of several parallel connections.
     /// `link` gives the target, the class of traffic and the connection's number.
-    #[doc(hidden)]
     pub fn send_on_link<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

@@ -6,9 +6,7 @@ use ottla_base::rng::Rng;
 use crate::producer::BorrowedRecord;
 
 /// The built-in ways to choose the partition of a record that names none.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Partitioning {
     /// By the key's hash. Records without a key go to a sticky partition.
     #[default]

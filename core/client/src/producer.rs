@@ -25,6 +25,7 @@ use ottla_log::record::{BatchBuilder, Compression, Compressors};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ErrorCode, Str};
 
+pub use self::accumulator::HeldBatch;
 use self::accumulator::{TopicState, UnassignedRecords};
 use self::fencing::Fences;
 use self::queue::{Batch, PartitionQueue};
@@ -86,7 +87,6 @@ impl Default for ProducerConfig {
 /// A producer's optional settings, such as its partitioner and its limits on memory and requests in
 /// flight, for [`Producer::with_options`]. The defaults set no bounds.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ProducerOptions {
     /// `max.in.flight.requests.per.connection`. Without it a partition has one batch in flight.
     pub max_in_flight: Option<usize>,
@@ -100,11 +100,9 @@ pub struct ProducerOptions {
     /// The application's partitioner, called for each record that names no partition.
     pub partitioner: Option<Arc<dyn Partitioner>>,
     /// The built-in strategy, used when `partitioner` makes no choice.
-    #[doc(hidden)]
     pub partitioning: Partitioning,
     /// Whether a record that is invalid or too large fails alone. The rest of its batch is sent
     /// again, in order, and an open transaction can still commit.
-    #[doc(hidden)]
     pub isolates_refused_records: bool,
 }
 
@@ -248,7 +246,6 @@ pub enum DeliveryError {
 /// The delivery outcome that the records of one batch share: where they were written, or their
 /// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BatchDelivery {
     /// The records, in the order of their offsets.
     pub ids: Vec<RecordId>,
@@ -475,7 +472,6 @@ impl Producer {
     }
 
     /// Returns the largest number of batches that any partition has in flight.
-    #[doc(hidden)]
     pub fn deepest_pipeline(&self) -> usize {
         self.queues
             .values()
@@ -490,7 +486,6 @@ impl Producer {
     }
 
     /// Tells whether the producer has no id because a broker has refused it one, as without an ACL.
-    #[doc(hidden)]
     pub fn is_id_refused(&self) -> bool {
         self.is_id_refused
     }

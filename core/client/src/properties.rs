@@ -15,7 +15,6 @@ use crate::{
 };
 
 /// The keys of TLS and SASL that every client takes.
-#[doc(hidden)]
 pub const SECURITY_KEYS: &[&str] = &[
     "sasl.client.callback.handler.class",
     "sasl.jaas.config",
@@ -235,7 +234,6 @@ impl Properties {
 
     /// Returns the producer's partitioning strategy, as set by `partitioner.class` or else by
     /// `partitioner.ignore.keys`.
-    #[doc(hidden)]
     pub fn partitioning(&self) -> Result<Partitioning, String> {
         let ignores_keys = self.flag("partitioner.ignore.keys", false)?;
         let of_class = self
@@ -249,7 +247,6 @@ impl Properties {
     }
 
     /// Returns a warning if `partitioner.class` names a class that is not built in.
-    #[doc(hidden)]
     pub fn partitioner_warning(&self) -> Option<String> {
         let class = java_trim(self.get(PARTITIONER_CLASS)?);
         let sentence = format!(

@@ -330,7 +330,6 @@ impl Session {
     }
 
     /// Returns the brokers that have timed out recently, and have not responded since.
-    #[doc(hidden)]
     pub fn unresponsive_brokers(&self) -> impl Iterator<Item = &Target> {
         self.network.unresponsive()
     }

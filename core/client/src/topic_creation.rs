@@ -34,7 +34,6 @@ pub fn create_topic_request(
 
 /// The brokers' response to a request for one topic.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CreationResult {
     pub error: ErrorCode,
     pub message: Option<Str>,

@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 /// growing lag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub enum Cause {
     /// The lag is no more than the allowed lag.
     CaughtUp,
@@ -152,7 +150,6 @@ impl Cause {
 }
 
 /// Formats a count with thousands separators, such as `20,000`.
-#[doc(hidden)]
 pub fn with_commas(count: i64) -> String {
     match count {
         ..1_000 => count.to_string(),
@@ -161,7 +158,6 @@ pub fn with_commas(count: i64) -> String {
 }
 
 /// Formats a number of seconds for people, such as `95 s` or `12 min`.
-#[doc(hidden)]
 pub fn duration_in_english(seconds: i64) -> String {
     format_duration(seconds, [" days", " h", " min", " s"])
 }

@@ -27,7 +27,6 @@ pub struct Incidents {
 /// The body of the webhook request that announces the start or end of a consumer group's lag
 /// incident.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Notice {
     /// Whether the incident opens or closes.
     pub event: Event,
@@ -49,8 +48,6 @@ pub struct Notice {
 /// lag incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub enum Event {
     Open,
     Close,

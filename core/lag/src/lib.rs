@@ -5,7 +5,7 @@
 //! seconds. [`Incidents`] turns reports into alerts.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod cause;
 mod incidents;

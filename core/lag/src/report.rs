@@ -12,7 +12,6 @@ use crate::{Cause, RuleSet};
 /// variants' names and numeric codes match those of the Burrow lag monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[non_exhaustive]
 pub enum Status {
     /// There is no such group.
     NotFound,
@@ -34,7 +33,6 @@ pub enum Status {
 /// The lag status of all consumer groups at one point in time, with the partitions' log end
 /// offsets.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Report {
     /// The time of the round.
     pub observed_at: Timestamp,
@@ -48,8 +46,6 @@ pub struct Report {
 
 /// A summary of a lag report: each consumer group's status, without its partitions and history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub struct Overview {
     pub observed_at: Timestamp,
     pub rules: RuleSet,
@@ -58,7 +54,6 @@ pub struct Overview {
 
 /// The status of one group. A lag or an age that is unknown is `None`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GroupStatus {
     /// The group id.
     pub group: String,
@@ -98,8 +93,6 @@ pub struct GroupStatus {
 
 /// A topic name and a partition index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub struct PartitionName {
     pub topic: String,
     pub partition: i32,
@@ -107,8 +100,6 @@ pub struct PartitionName {
 
 /// A group's total lag and worst status in one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub struct TopicLag {
     pub topic: String,
     pub lag: Option<i64>,
@@ -117,7 +108,6 @@ pub struct TopicLag {
 
 /// A consumer group's lag on one partition, with the health status derived from its recent commits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     /// The topic's name.
     pub topic: String,
@@ -158,7 +148,6 @@ pub struct PartitionStatus {
 /// One of the recent offset commits from which a consumer's status is evaluated, with the lag at
 /// that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Commit {
     /// The next offset to read.
     pub offset: i64,

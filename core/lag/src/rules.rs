@@ -23,7 +23,6 @@ const TREND_MS_MAX: i64 = 300_000;
 /// The settings for judging consumer lag: whether Burrow's or Ottla's rules apply, and how much lag
 /// counts as none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rules {
     /// The rule set (`ottla.lag.rules`).
     pub set: RuleSet,
@@ -34,7 +33,6 @@ pub struct Rules {
 /// The choice between Ottla's and Burrow's rules for evaluating a consumer's lag status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum RuleSet {
     /// Burrow's rules without their false alarms, plus rules for the faults that they miss.
     #[default]

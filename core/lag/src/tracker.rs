@@ -37,7 +37,6 @@ pub struct Tracker {
 
 /// A group's type, state, member count and partition owners, as its coordinator reports them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Membership {
     /// `classic`, `consumer`, `streams` or `share`.
     pub group_type: String,
@@ -55,8 +54,6 @@ pub struct Membership {
 
 /// The member that a partition is assigned to.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub struct Owner {
     pub host: String,
     pub client_id: String,

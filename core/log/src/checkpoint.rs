@@ -21,7 +21,6 @@ pub const LOG_START_OFFSET_CHECKPOINT: &str = "log-start-offset-checkpoint";
 pub const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// The id of the topic that each line of the four offset checkpoints describes. Apache Kafka has no
 /// such file.
-#[doc(hidden)]
 pub const TOPIC_ID_CHECKPOINT: &str = ".ottla_topic_ids";
 
 /// Offsets by topic and partition, as a checkpoint file of a log directory holds them.
@@ -82,7 +81,6 @@ pub fn format_epochs(epochs: impl ExactSizeIterator<Item = (i32, i64)>) -> Strin
 }
 
 /// Reads `topic partition topic_id` lines.
-#[doc(hidden)]
 pub fn parse_topic_ids(bytes: &[u8]) -> Result<BTreeMap<(String, i32), Uuid>, CheckpointError> {
     let entries = parse(bytes, |fields| match fields {
         [topic, partition, id] => Some((
@@ -96,7 +94,6 @@ pub fn parse_topic_ids(bytes: &[u8]) -> Result<BTreeMap<(String, i32), Uuid>, Ch
 
 /// Formats a checkpoint file that records each partition's topic id, with one line `topic partition
 /// topic_id` for each.
-#[doc(hidden)]
 pub fn format_topic_ids(ids: &[(&str, i32, Uuid)]) -> String {
     format(
         ids.iter()

@@ -46,7 +46,6 @@ pub(crate) const WINDOW_BYTES: u64 = 256 << 10;
 
 /// A corrupt range of a log segment, in which no valid batch can be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Damage {
     pub positions: Range<u64>,
     /// The offsets between the valid batches on either side.
@@ -55,7 +54,6 @@ pub struct Damage {
     pub has_no_copy: bool,
 }
 
-#[doc(hidden)]
 impl<S: LogStore> Log<S> {
     /// Lists the known corrupt ranges of the log's segments that end after the log start offset.
     pub fn damage(&self) -> impl Iterator<Item = &Damage> {

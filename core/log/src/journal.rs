@@ -61,7 +61,6 @@ struct Entry {
 /// A range of bytes newly appended to a log's active segment, which the write-ahead journal is to
 /// make durable.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Append<S: LogStore> {
     pub file: S::File,
     pub at: SegmentPosition,
@@ -85,7 +84,6 @@ pub struct Writer<F> {
 impl<S: LogStore> Log<S> {
     /// Tells whether the log's only unsynced changes are appends to the active segment after the
     /// position `synced`.
-    #[doc(hidden)]
     pub fn has_only_grown_since(&self, synced: SegmentPosition) -> bool {
         let has_other_changes =
             self.directory_changed || self.epochs_changed || self.epochs_unwritten.is_some();
@@ -98,7 +96,6 @@ impl<S: LogStore> Log<S> {
 
     /// Returns the bytes appended to a segment since position `at`, as a file slice to be copied
     /// into the write journal.
-    #[doc(hidden)]
     pub fn appended_since(
         &self,
         store: &mut S,

@@ -19,24 +19,19 @@ pub mod cleaner;
 mod config;
 #[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 pub mod crc;
-#[doc(hidden)]
 pub mod damage;
 mod error;
-mod file_list;
+pub mod file_list;
 pub mod file_names;
 mod flush;
 mod foreign_files;
 mod index_file;
-#[doc(hidden)]
-pub mod internal;
-#[doc(hidden)]
 pub mod journal;
 pub mod leader_epochs;
 pub mod list_offsets;
 mod log;
 pub mod log_dir_files;
 pub mod log_file;
-#[doc(hidden)]
 pub mod log_start;
 pub mod memory;
 pub mod meta_properties;
@@ -76,6 +71,7 @@ pub use append::{AppendBatch, LogAppendInfo};
 pub use config::LogConfig;
 pub use error::LogError;
 pub use flush::{FlushPlan, FlushScope};
+pub use foreign_files::{foreign_files, spare_foreign_files};
 pub use leader_epochs::{EpochEntry, LeaderEpochs};
 pub use list_offsets::TimestampAndOffset;
 pub use log::{Log, LogOffsetMetadata, SegmentPosition};
@@ -83,9 +79,9 @@ pub use memory::MemoryStore;
 pub use producer_state::{AppendOrigin, ProducerState};
 pub use read::{FetchDataInfo, FetchIsolation, ReadHint};
 pub use read_only::ReadOnly;
+pub use recovery::overlaps::{has_overlap, superseded_segments, sync_set_aside};
 pub use recovery::{OpenLog, Recovery, RecoveryReport, Truncation};
 pub use segment::Segment;
 pub use store::{LogStore, StoreError};
-#[doc(hidden)]
 pub use tiered::{Retention, SegmentFiles};
 pub use txn_index::AbortedTxn;

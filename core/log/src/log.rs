@@ -210,7 +210,6 @@ impl<S: LogStore> Log<S> {
 
     /// Returns the version of the log's file layout: a counter that changes whenever a segment is
     /// truncated or replaced.
-    #[doc(hidden)]
     pub fn layout(&self) -> u32 {
         self.layout
     }

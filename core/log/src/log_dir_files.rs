@@ -211,7 +211,6 @@ fn remove_replica<S: LogStore>(store: &mut S, folder: &str) -> Result<(), StoreE
 }
 
 /// Reads the broker epoch from a directory's clean-shutdown file; `None` if it is missing.
-#[doc(hidden)]
 pub fn clean_shutdown_epoch<S: LogStore>(store: &mut S, path: &str) -> Option<i64> {
     let text = store.read(&format!("{path}/{CLEAN_SHUTDOWN_FILE}")).ok()?;
     let (_, rest) = std::str::from_utf8(&text)

@@ -154,21 +154,18 @@ fn highest_possible_start<S: LogStore>(
 impl<S: LogStore> Log<S> {
     /// Returns the log start offset as last written to its file. It is not certain to be durable
     /// until the next flush.
-    #[doc(hidden)]
     pub fn saved_start(&self) -> i64 {
         self.saved_start
     }
 
     /// Declares that the log start offset is known to be on disk only up to `durable`. If the log
     /// starts later, the next [`Log::save_start`] writes the offset again.
-    #[doc(hidden)]
     pub fn doubt_saved_start(&mut self, durable: i64) {
         self.saved_start = self.saved_start.min(durable);
     }
 
     /// Writes the log start offset to its file, so that it survives a process crash. It survives a
     /// power loss only after a flush, which is then due.
-    #[doc(hidden)]
     pub fn save_start(&mut self, store: &mut S) -> Result<(), LogError> {
         let start = self.log_start_offset;
         if self.saved_start == start {

@@ -49,7 +49,7 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Starts loading what the search for `offset` reads. Returns whether it is loaded already.
-    pub(crate) fn prefetch_position(&self, store: &mut S, offset: i64) -> Result<bool, StoreError> {
+    pub fn prefetch_position(&self, store: &mut S, offset: i64) -> Result<bool, StoreError> {
         if self.known_position(offset).is_some() {
             return Ok(true);
         }
@@ -67,7 +67,7 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Tells whether `offset` is known to lie among the last bytes of the log.
-    pub(crate) fn is_in_tail(&self, offset: i64) -> bool {
+    pub fn is_in_tail(&self, offset: i64) -> bool {
         let (Some(at), Some(active)) = (self.known_position(offset), self.active()) else {
             return false;
         };

@@ -24,7 +24,8 @@ pub enum FetchIsolation {
 /// hint is harmless: it is recognised and ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadHint {
-    pub(crate) offset: i64,
+    /// The offset after the read.
+    pub offset: i64,
     at: SegmentPosition,
     /// A slot of the segment's offset index at or before the position.
     slot: u32,
@@ -458,7 +459,6 @@ impl<S: LogStore> Log<S> {
 
     /// Returns the aborted transactions that overlap the records in the fetch result `read`. A
     /// `read_committed` result lists them already, so only other isolation levels need this.
-    #[doc(hidden)]
     pub fn aborted_among(
         &self,
         store: &mut S,
@@ -475,7 +475,6 @@ impl<S: LogStore> Log<S> {
 
     /// Returns the aborted transactions that overlap the offsets `from..to`, searching from the
     /// segment at `index` on.
-    #[doc(hidden)]
     pub fn aborted_between(
         &self,
         store: &mut S,

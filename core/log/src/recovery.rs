@@ -157,7 +157,6 @@ impl<S: LogStore> Recovery<S> {
     /// Tells recovery not to truncate the log at a corrupt batch past the recovery point, whether
     /// or not other replicas exist. A batch that may be a torn write is still cut off. The caller
     /// must be able to serve a damaged log.
-    #[doc(hidden)]
     pub fn keep_unsynced_damage(&mut self) {
         self.tolerated.unsynced_damage = true;
     }
@@ -165,7 +164,6 @@ impl<S: LogStore> Recovery<S> {
     /// Makes recovery mark synced records that are missing from the log's end for repair, instead
     /// of accepting a shorter log. A replica that may be elected leader needs this, since a leader
     /// would not fetch them again.
-    #[doc(hidden)]
     pub fn keep_missing_tail(&mut self) {
         self.tolerated.missing_tail = true;
     }
@@ -173,7 +171,6 @@ impl<S: LogStore> Recovery<S> {
     /// Sets the offset up to which the log was compacted, from the cleaner's checkpoint. Recovery
     /// needs it to accept the offset gaps of a formerly compacted log. Directories written by
     /// Apache Kafka or an earlier release record this nowhere else.
-    #[doc(hidden)]
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
         self.log.set_cleaned_up_to(offset);
     }
@@ -213,7 +210,6 @@ impl<S: LogStore> Recovery<S> {
 
     /// Returns the base offsets of a compacted log's missing segments that cannot be repaired,
     /// because there is no other replica.
-    #[doc(hidden)]
     pub fn lost_segments(&self) -> &[i64] {
         &self.lost_segments
     }

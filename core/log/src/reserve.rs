@@ -76,6 +76,12 @@ fn grow<S: LogStore>(
     Ok(())
 }
 
+/// Frees half of a full disk's reserve of `bytes`. The other half is for the node's next start,
+/// since another program may take all that is free.
+pub fn halve<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
+    shrink(store, directory, bytes / 2)
+}
+
 /// Cuts the reserve down to at most `bytes`.
 pub(crate) fn shrink<S: LogStore>(
     store: &mut S,

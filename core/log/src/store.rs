@@ -83,20 +83,17 @@ pub trait LogStore: Debug {
 
     /// Removes a file or directory, but may return before it is gone. Its name must already mark it
     /// as deleted, so that the next start removes it if this is interrupted.
-    #[doc(hidden)]
     fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
         self.remove(path)
     }
 
     /// Writes over a file's bytes from `at` on, and extends it as needed. `at` is at most its size.
-    #[doc(hidden)]
     fn write_at(&mut self, _file: &Self::File, _at: u64, _bytes: &[u8]) -> Result<(), StoreError> {
         Err(StoreError::Io("this store cannot overwrite a file".into()))
     }
 
     /// Tells whether a byte range of the file can be read without waiting for the disk. If not,
     /// starts loading the range in the background.
-    #[doc(hidden)]
     fn prefetch(&mut self, _file: &Self::File, _range: Range<u64>) -> bool {
         true
     }

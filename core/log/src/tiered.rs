@@ -36,7 +36,6 @@ impl Retention {
     }
 }
 
-#[doc(hidden)]
 impl<F: Clone> Segment<F> {
     /// Returns the segment's age for `local.retention.ms`, measured from its largest record
     /// timestamp or its last append, whichever is earlier. Otherwise a timestamp in the future
@@ -46,7 +45,6 @@ impl<F: Clone> Segment<F> {
     }
 }
 
-#[doc(hidden)]
 impl<S: LogStore> Log<S> {
     /// Tells whether this log uses tiered storage (KIP-405).
     pub fn is_tiered(&self) -> bool {

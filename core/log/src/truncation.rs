@@ -16,6 +16,12 @@ use super::store::{LogStore, StoreError};
 const COPY_BYTES: usize = 1 << 20;
 
 impl<S: LogStore> Log<S> {
+    /// Tells whether a power loss could still bring truncated records back. They would then lie
+    /// beside those of later appends.
+    pub fn has_unsynced_truncation(&self) -> bool {
+        self.has_unsynced_truncation
+    }
+
     /// Drops the records from `offset` on, and those that share a batch with it. Returns false if
     /// the log ends at or before `offset`; then only leader epochs without records are dropped.
     pub fn truncate_to(&mut self, store: &mut S, now: Now, offset: i64) -> Result<bool, LogError> {
@@ -79,7 +85,6 @@ impl<S: LogStore> Log<S> {
 
     /// Backs up the records from `offset` on into the new directory `dir`, before a truncation
     /// drops them. The backup may start slightly before `offset`.
-    #[doc(hidden)]
     pub fn copy_from(&self, store: &mut S, offset: i64, dir: &str) -> Result<(), LogError> {
         store.create_dir(dir)?;
         for segment in self

@@ -2,7 +2,6 @@
 
 /// The kind of reason for which a client's connection is closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CloseCause {
     /// The client's login has failed, with this explanation. It is logged as a denial.
     LoginFailed(String),

@@ -52,7 +52,6 @@ pub enum Effect<S: LogStore, M> {
         /// The reason to log.
         reason: String,
         /// The kind of reason, by which the shell decides how to log and close.
-        #[doc(hidden)]
         cause: CloseCause,
     },
     /// Make files and directories durable, then deliver `then`. A failure is delivered as
@@ -91,27 +90,22 @@ pub enum Effect<S: LogStore, M> {
         request: u64,
     },
     /// Record a write in the table of producers.
-    #[doc(hidden)]
     Written(crate::metrics::producers::Written),
     /// Send the table of producers to a connection's request, as `ConnectionEvent::Producers`.
-    #[doc(hidden)]
     SayProducers {
         connection: ConnectionId,
         request: u64,
     },
     /// Send a request to the remote store, and deliver `ShardEvent::Stored` to the shard. All
     /// transfers of its kind share the rate limit.
-    #[doc(hidden)]
     Remote {
         shard: ottla_base::ids::ShardId,
         request: Box<crate::remote::StoreRequest<S::Slice>>,
         bytes_per_second: i64,
     },
     /// Log a warning, unless it was logged recently.
-    #[doc(hidden)]
     Warn(String),
     /// Log an incident whose cause only this machine knows.
-    #[doc(hidden)]
     Incident(crate::incidents::IncidentKind, String),
     /// The node has handed over all leaderships and all brokers know the new leaders, so its
     /// clients may be redirected.
@@ -147,10 +141,8 @@ pub enum Waiter {
     /// The log of the znodes.
     ZooKeeper,
     /// A log directory's journal, for the appends that wait for it.
-    #[doc(hidden)]
     Journal(ottla_base::ids::LogDirId),
     /// A log directory's journal, for work that must not delay those appends.
-    #[doc(hidden)]
     JournalUpkeep(ottla_base::ids::LogDirId),
 }
 
@@ -202,7 +194,6 @@ impl<S: LogStore, M> Effects<S, M> {
     }
 
     /// Returns the queued effects, in order.
-    #[doc(hidden)]
     pub fn as_slice(&self) -> &[Effect<S, M>] {
         &self.0
     }

@@ -13,7 +13,6 @@ use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, 
 /// The category of a cluster event in the server's log. Each kind is rate-limited separately, so
 /// that thousands of ISR changes cannot hide the fencing that has caused them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum IncidentKind {
     /// A broker's state or the active controller has changed.
     Node,

@@ -11,19 +11,14 @@ pub mod config;
 pub mod controller;
 pub mod coordinator;
 pub mod effect;
-#[doc(hidden)]
 pub mod incidents;
-#[doc(hidden)]
-pub mod internal;
 pub mod loggers;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;
 pub mod quorum;
 mod rate;
-#[doc(hidden)]
 pub mod recovery;
-#[doc(hidden)]
 pub mod remote;
 mod replicated_log;
 pub mod replication;
@@ -32,3 +27,4 @@ pub mod security;
 pub mod zookeeper;
 
 pub use broker::machine;
+pub use close_cause::CloseCause;

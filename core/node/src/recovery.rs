@@ -44,7 +44,6 @@ pub struct Survey<'a> {
 /// The file operations that `ottla recover` would carry out, with the findings, actions, losses and
 /// next steps that it shows the operator.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Plan {
     pub findings: Vec<String>,
     pub actions: Vec<String>,
@@ -59,7 +58,6 @@ pub struct Plan {
     pub has_found_more: bool,
 }
 
-// Exhaustive: a shell has to carry out every step.
 #[derive(Debug)]
 pub enum Step {
     /// Keeps a copy of the files in a folder, which the later steps or the next start replace.

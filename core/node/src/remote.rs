@@ -57,7 +57,6 @@ pub enum StoreResponse {
     },
     Loaded(Load, Result<Content, StoreFailure>),
     /// The problem that the driver's own check of the store has found, if any.
-    #[doc(hidden)]
     Checked(Option<String>),
 }
 

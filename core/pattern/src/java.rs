@@ -26,7 +26,6 @@ pub struct JavaPattern {
 /// The error of a search that hit the backtracking limit, so it is unknown whether the pattern
 /// matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TooManySteps;
 
 impl JavaPattern {

@@ -8,7 +8,7 @@
 //! Both are translated to the syntax of Rust's engines, which do all of the matching.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod java;
 mod re2;

@@ -16,7 +16,6 @@ const CACHE_BYTES_MAX: usize = 256 << 10;
 #[derive(Clone, Debug)]
 pub struct Re2Pattern {
     regex: Regex,
-    translated: String,
 }
 
 impl Re2Pattern {
@@ -33,17 +32,11 @@ impl Re2Pattern {
             .configure(config)
             .build(&translated)
             .map_err(|_| TOO_LARGE)?;
-        Ok(Self { regex, translated })
+        Ok(Self { regex })
     }
 
     /// Returns whether the pattern matches all of `name`.
     pub fn matches(&self, name: &str) -> bool {
         self.regex.is_match(name)
-    }
-
-    /// Returns the RE2 pattern rewritten in the syntax of Rust's regex crates.
-    #[doc(hidden)]
-    pub fn translated(&self) -> &str {
-        &self.translated
     }
 }

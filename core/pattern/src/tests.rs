@@ -1,4 +1,5 @@
 use super::{JavaPattern, Re2Pattern, TooManySteps};
+use crate::translate::{Dialect, translate};
 
 /// Each row has a pattern, texts that Java 17 matches with it, and texts that it does not.
 #[rustfmt::skip]
@@ -143,8 +144,11 @@ fn a_refused_re2_pattern_is_named_as_apache_kafka_names_it() {
 
 #[test]
 fn the_work_of_a_re2_pattern_is_bounded_by_its_length() {
-    let groups = Re2Pattern::new(&"()".repeat(9_000)).unwrap();
-    assert!(groups.matches("") && !groups.translated().replace("(?:", "").contains('('));
+    let groups = "()".repeat(9_000);
+    assert!(Re2Pattern::new(&groups).unwrap().matches(""));
+    let translated = translate(&groups, Dialect::Re2).unwrap().text;
+    assert!(!translated.replace("(?:", "").contains('('));
+
     let names: Vec<String> = (0..2_000).map(|number| format!("topic-{number}")).collect();
     assert!(
         Re2Pattern::new(&names.join("|"))

@@ -17,7 +17,6 @@ const DELETED_MAX: i64 = 4;
 /// The extras that the playground page draws with the cluster view: disconnected network links, log
 /// segments and gaps, and an explanatory diagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Annotations {
     /// Links by their ends, from and to: brokers by id, and −1 for the clients.
     pub cuts: Vec<(i32, i32)>,
@@ -50,7 +49,6 @@ pub struct Annotations {
 /// segment boundaries and labels. They exist only for a partition that is compacted, has had its
 /// start deleted, or holds a tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LogAnnotation {
     pub topic: String,
     pub partition: i32,
@@ -67,7 +65,6 @@ impl Playground {
     /// Builds the extras to draw with the cluster view, such as disconnected links and log
     /// segments. `view` must be the current view. `sheet` gives the display settings, such as the
     /// language.
-    #[doc(hidden)]
     pub fn annotations(&self, view: &View, sheet: Sheet) -> Annotations {
         let cuts = cuts::of(&self.world);
         let states = view.brokers.iter().filter_map(|broker| {

@@ -7,7 +7,6 @@ const NAME_MAX: usize = 24;
 
 /// A short announcement of an event, in Korean and English, with the records to highlight for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Headline {
     pub ko: Wording,
     pub en: Wording,
@@ -20,7 +19,6 @@ pub struct Headline {
 /// The text of a playground [`Headline`] in one language: a short label for the timeline, a
 /// sentence and further detail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Wording {
     /// A word or two, for the timeline and under the records.
     pub mark: String,

@@ -224,7 +224,6 @@ impl Lesson {
 
     /// Starts a session and runs the lesson's setup in it. `parts` supplies the optional Connect
     /// and SQL components.
-    #[doc(hidden)]
     pub fn begin_with(&self, parts: Option<Box<dyn crate::parts::Parts>>) -> Session {
         let brokers = self
             .setup

@@ -18,8 +18,6 @@ mod groups;
 mod headline;
 mod history;
 mod inspect;
-#[doc(hidden)]
-pub mod internal;
 mod job;
 mod lesson;
 mod logs;
@@ -28,12 +26,9 @@ mod moments;
 mod nodes;
 mod observations;
 mod operation;
-#[doc(hidden)]
 pub mod own_files;
-#[doc(hidden)]
 pub mod parts;
 mod program;
-#[doc(hidden)]
 pub mod python;
 mod receipts;
 mod recording;
@@ -49,23 +44,23 @@ mod verdicts;
 mod view;
 pub mod visitor;
 
-#[doc(hidden)]
 pub use annotations::{Annotations, LogAnnotation};
 pub use attached::{Attached, Line};
 pub use clients::{ClientView, PositionView};
 pub use frames::FieldView;
 pub use goal::Goal;
 pub use groups::{GroupPast, ShareView};
-#[doc(hidden)]
 pub use headline::{Headline, Wording};
 pub use history::{HistoryView, SaidView};
 pub use inspect::{Detail, FileView, FrameView, Subject};
+pub use lesson::check::{Outcome, Verdict, check};
+pub use lesson::course::{Chapter, Course, Entry};
+pub use lesson::guide::{Example, Guide, Typed};
 pub use lesson::{
     About, Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly,
 };
 pub use losses::LossView;
 pub use moments::{DeedKind, DeedView, Event, Moment, MomentKind};
-#[doc(hidden)]
 pub use nodes::NodeLayout;
 pub use operation::Operation;
 use ottla_base::time::{Instant, Timestamp};
@@ -76,13 +71,10 @@ use ottla_protocol::Uuid;
 use ottla_sim::{Network, World, WorldConfig};
 pub use recording::{Recorded, Recording, from_base64url, to_base64url};
 use serde::{Deserialize, Serialize};
-#[doc(hidden)]
 pub use session::Handover;
 pub use session::{Session, TimelineView};
-#[doc(hidden)]
 pub use sketch::{Shape, Sheet, Sketch};
 pub use streams::view::{ApplicationView, RowView, StoreView, SubtopologyView, TaskView};
-#[doc(hidden)]
 pub use verdicts::VerdictView;
 pub use view::{
     BrokerView, CellView, EdgeView, EditorView, Fate, FlightView, GroupView, LineKind, LineView,
@@ -137,27 +129,21 @@ pub enum Input {
     /// A terminal is closed, and its program interrupted. The last one stays open.
     CloseTerminal { terminal: u8 },
     /// A line recorded by the second release, which the first would parse differently.
-    #[doc(hidden)]
     CommandLine { terminal: u8, text: String },
     /// A recorded line of the second release that names Python. The first ran a stand-in for it.
-    #[doc(hidden)]
     PythonLine { terminal: u8, text: String },
     /// The actions of a terminal's Python program.
-    #[doc(hidden)]
     Python { terminal: u8, turn: python::Turn },
     /// A [`Input::Line`] as a recording holds it today. Several lines were pasted together.
-    #[doc(hidden)]
     ShellLine { terminal: u8, text: String },
     /// The visitor's own files are put in place. With `keeps_others`, a file that is in the way is
     /// renamed, and the terminal says so.
-    #[doc(hidden)]
     Files {
         terminal: u8,
         changes: own_files::FileChanges,
         keeps_others: bool,
     },
     /// The nodes that a recording begins with. It counts only as the first input.
-    #[doc(hidden)]
     Nodes(NodeLayout),
 }
 
@@ -600,7 +586,6 @@ impl Playground {
 
     /// Builds the content of the page's Connect and SQL tabs. `view` must be the current view of
     /// the cluster.
-    #[doc(hidden)]
     pub fn boards(&self, view: &View) -> parts::Boards {
         let sight = parts::Sight {
             world: &self.world,

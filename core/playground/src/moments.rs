@@ -87,10 +87,8 @@ pub enum Event {
     /// A Streams application has committed: for the first time since a rebalance or a pause.
     Committed { application: String },
     /// Records have left a log, or the event of a lesson has happened.
-    #[doc(hidden)]
     Notice(Box<Headline>),
     /// A link was cut, or is whole again.
-    #[doc(hidden)]
     Link(Box<Headline>),
 }
 

@@ -56,7 +56,6 @@ const SETTINGS: [(&str, &str); 16] = [
 /// The nodes that a playground begins with. A recording names its layout, unless that is
 /// `Combined(3)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum NodeLayout {
     /// So many brokers, each of which is a controller too. Most of them must run.
     Combined(u8),

@@ -20,7 +20,6 @@ const KEPT_MAX: usize = 24;
 
 /// The subject of a lesson's picture, which its goals choose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Focus {
     /// The producers and the groups of a topic.
     Hub(String),
@@ -222,7 +221,7 @@ impl Observations {
         let Some(metadata) = view::newest(world) else {
             return;
         };
-        let all = ottla_node::internal::znodes(metadata).into_iter();
+        let all = ottla_node::zookeeper::znodes(metadata).into_iter();
         let mut znodes: Vec<_> = all
             .filter_map(|(path, data)| Znode::shown(path, &data))
             .collect();
@@ -281,7 +280,7 @@ fn keep<T>(list: &mut Vec<T>, entry: T) {
 pub fn newest_producer(world: &Machines) -> Option<&Producer> {
     world
         .programs()
-        .filter_map(|(_, program)| ottla_tools::internal::producer_of(program.job.tool()?))
+        .filter_map(|(_, program)| program.job.tool()?.producer())
         .last()
 }
 

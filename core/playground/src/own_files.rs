@@ -26,7 +26,6 @@ pub type FileChanges = Vec<(String, Option<String>)>;
 /// A change to one of the visitor's stored files, with its text before and after. `None` in place
 /// of a text means that the file does not exist at that point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FileEdit {
     pub path: String,
     /// The text that the writer had seen, and so may replace.
@@ -37,7 +36,6 @@ pub struct FileEdit {
 /// A message from the web page that updates the user's files in the playground, or decides whether
 /// changes to them are saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum FileRequest {
     /// The store now has these texts.
     Update(FileChanges),

@@ -82,7 +82,6 @@ impl Session {
     }
 
     /// Starts a session on the nodes of `layout`, which its recordings name as their first input.
-    #[doc(hidden)]
     pub fn with_nodes(seed: u64, layout: NodeLayout) -> Self {
         let playground = Playground::with_nodes(seed, layout);
         let first = Recorded {
@@ -155,7 +154,6 @@ impl Session {
 
     /// Lists the visitor's files that sharing a [`link`](Self::link) to this session would reveal.
     /// This includes deleted files, since the link holds the session's whole history.
-    #[doc(hidden)]
     pub fn shared_files(&self) -> Vec<String> {
         let mut paths = Vec::new();
         for recorded in self

@@ -25,7 +25,6 @@ const TICK_MIN: i64 = 34;
 
 /// The page's language and available width in pixels, for laying out a diagram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Sheet {
     is_korean: bool,
     width: u16,
@@ -34,7 +33,6 @@ pub struct Sheet {
 /// A diagram laid out as text labels and SVG paths, ready for the playground's page to draw. It may
 /// be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Sketch {
     pub width: i64,
     pub height: i64,
@@ -44,7 +42,6 @@ pub struct Sketch {
 
 /// One element of a diagram, with its CSS class: a text at a position, or else an SVG path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Shape {
     pub class: String,
     pub x: i64,

@@ -19,7 +19,6 @@ const UNSEEN_MS_MAX: i64 = 30_000;
 /// A consumer group's lag status on a partition where it has not caught up, with the reason, for
 /// display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct VerdictView {
     pub group: String,
     pub topic: String,

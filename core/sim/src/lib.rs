@@ -20,7 +20,6 @@ pub mod one_log;
 pub mod quorum;
 #[cfg(test)]
 mod quota_tests;
-mod released;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -30,6 +29,5 @@ pub use disk::{Disk, DiskFile, DiskOp, SimDisk, Trouble};
 pub use host::Host;
 pub use network::Network;
 pub use ottla_log::sim_disk::Losses;
-#[doc(hidden)]
-pub use released::{checkers, scenario, workload};
+pub use settings::configured;
 pub use world::{ProcessId, Program, ProgramEvent, Tally, World, WorldConfig};

@@ -1,5 +1,6 @@
 //! A broker, a producer and a consumer in one world.
 
+mod clones;
 mod compaction;
 
 use std::sync::Arc;

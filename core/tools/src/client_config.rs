@@ -7,7 +7,6 @@ use ottla_client::producer::ProducerOptions;
 use ottla_client::share_consumer::ShareConsumerConfig;
 use ottla_client::{ConsumerConfig, GroupProtocol, ProducerConfig, SessionConfig};
 
-#[doc(hidden)]
 pub use self::unused::warnings;
 use super::admin::{Admin, CLIENT_ID, ClusterRequirement};
 use super::options::Options;

@@ -26,8 +26,6 @@ pub mod failure;
 mod features;
 mod get_offsets;
 mod groups;
-#[doc(hidden)]
-pub mod internal;
 mod json_output;
 mod leader_election;
 mod load;
@@ -52,7 +50,6 @@ mod zookeeper_shell;
 
 use std::fmt::Debug;
 
-#[doc(hidden)]
 pub use balancer::COMMANDS as BALANCER_COMMANDS;
 pub use check::{CHECK, Check};
 pub use console_consumer::FIRST_READ_MAX;
@@ -63,7 +60,6 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, Target};
 use ottla_log::record::Compressors;
-#[doc(hidden)]
 pub use rewrite::Rewrite;
 pub use storage::STORAGE;
 
@@ -336,6 +332,14 @@ macro_rules! each {
 }
 
 impl Tool {
+    /// Returns the client of a console producer, or `None` for any other tool.
+    pub fn producer(&self) -> Option<&ottla_client::Producer> {
+        match self {
+            Self::ConsoleProducer(console) => Some(&console.producer),
+            _ => None,
+        }
+    }
+
     /// Handles one event. The first event of a new tool must be a `Tick`.
     pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
         each!(self, tool => tool.handle(cx, event));
@@ -360,7 +364,6 @@ impl Tool {
     /// Returns the ZooKeeper connection string if this tool connects to ZooKeeper rather than to
     /// brokers. Call it on a newly started tool, to choose between ZooKeeper's TLS settings and the
     /// brokers'.
-    #[doc(hidden)]
     pub fn zookeeper(&self) -> Option<&str> {
         match self {
             Self::Topics(tool) => tool.admin().zookeeper(),

@@ -17,9 +17,6 @@ pub struct Error {
     pub message: String,
     /// The key to change.
     pub key: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub notices: Option<Box<crate::host::Notices>>,
 }
 
 /// The kind of an [`Error`], which decides how the worker handles it.
@@ -76,7 +73,6 @@ impl Error {
             kind,
             message: message.to_string(),
             key: None,
-            notices: None,
         }
     }
 

@@ -16,7 +16,6 @@
 
 mod inline;
 mod instance;
-mod released;
 #[cfg(feature = "native")]
 mod threads;
 
@@ -93,11 +92,20 @@ pub enum Command {
     /// record, `None` if it was skipped or aborted.
     Acknowledged(Vec<Option<Written>>),
 
-    /// For a source or its connector: these offsets are saved. For a sink: see
-    /// [`TopicInfo::position`].
+    /// Tells a source or its connector that these offsets are saved.
     Committed(Vec<SourceOffset>),
     /// Assigns these partitions to a sink. Their records may follow at once.
     Open(Vec<TopicPartition>),
+    /// Tells a sink where a partition's records begin. It is sent before a newly opened partition's
+    /// first record. If the topic is recreated, it is sent again after all pending `put` calls.
+    Position {
+        /// An open partition.
+        partition: TopicPartition,
+        /// The offset of its next record.
+        offset: i64,
+        /// The metadata of its topic.
+        topic: TopicInfo,
+    },
 
     /// Delivers records to a sink, in offset order.
     Put(Vec<ConsumedRecord>),
@@ -156,9 +164,10 @@ pub enum Event {
         /// The message to log, if `errors.log.enable=true`.
         log: Option<String>,
     },
-    /// A call has failed and will be retried; the worker logs it. The released paths also carry
-    /// [`Notices`] in it.
+    /// A call has failed and will be retried; the worker logs it.
     Retrying(Error),
+    /// New warnings and counts. They precede the other events of the call that gave rise to them.
+    Notices(Box<Notices>),
 
     /// The instance has stopped on command.
     Stopped,

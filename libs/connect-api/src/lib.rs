@@ -15,8 +15,6 @@ mod files;
 pub mod fuzz;
 #[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod internal;
 mod pipeline;
 mod plugin;
 mod record;

@@ -11,11 +11,10 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::admin::{AdminLoop, Call, Coordinator, Progress};
 use ottla_client::{Consumer, Destination, LinkEffect, LinkEvent, LinkId, Producer, Session};
-use ottla_connect_api::host::{Command, InstanceId};
+use ottla_connect_api::host::{Command, Event, InstanceId};
 use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Request};
 
-use crate::internal::{HostCommand, HostEvent, WorkerEffect};
 use crate::rest::{Response, Unreachable};
 use crate::worker::{ClientId, Effect};
 
@@ -29,7 +28,7 @@ pub(crate) struct Id(pub(crate) u64);
 pub(crate) struct Io {
     pub(crate) now: Now,
     pub(crate) rng: Rng,
-    pub(crate) effects: Vec<WorkerEffect>,
+    pub(crate) effects: Vec<Effect>,
     /// The earliest time at which a component needs a tick.
     pub(crate) deadline: Option<Instant>,
     pub(crate) compressors: Compressors,
@@ -44,7 +43,7 @@ pub(crate) struct Io {
 /// part owns.
 #[derive(Clone, Default)]
 pub(crate) struct Mailbox {
-    pub(crate) events: Vec<HostEvent>,
+    pub(crate) events: Vec<Event>,
     /// The response to the owner's one request in flight.
     pub(crate) answer: Option<Result<Response, Unreachable>>,
     /// The error message of a failed TLS handshake or login of one of the owner's clients.
@@ -105,7 +104,7 @@ impl Io {
 
     /// Queues an effect for the shell.
     pub(crate) fn emit(&mut self, effect: Effect) {
-        self.effects.push(WorkerEffect::Basic(effect));
+        self.effects.push(effect);
     }
 
     /// Returns the current monotonic time.
@@ -197,7 +196,7 @@ impl Io {
     }
 
     /// Takes the events that the plugin instance of `owner` has sent since the last call.
-    pub(crate) fn take_events(&mut self, owner: Id) -> Vec<HostEvent> {
+    pub(crate) fn take_events(&mut self, owner: Id) -> Vec<Event> {
         self.mailbox_mut(owner)
             .map(|mail| std::mem::take(&mut mail.events))
             .unwrap_or_default()
@@ -218,19 +217,13 @@ impl Io {
     /// Sends a command to the connector or task instance that belongs to `owner`, unless that
     /// instance was stopped.
     pub(crate) fn send_command(&mut self, owner: Id, command: Command) {
-        self.send_host_command(owner, HostCommand::Basic(command));
-    }
-
-    /// Queues a message of any kind for the instance that belongs to `owner`, unless that instance
-    /// was stopped.
-    pub(crate) fn send_host_command(&mut self, owner: Id, command: HostCommand) {
         let Some(mail) = self.mailbox_mut(owner) else {
             return;
         };
-        mail.has_instance |= matches!(command, HostCommand::Basic(Command::Start(_)));
+        mail.has_instance |= matches!(command, Command::Start(_));
         if mail.has_instance {
             self.effects
-                .push(WorkerEffect::Plugin(InstanceId(owner.0), command));
+                .push(Effect::Plugin(InstanceId(owner.0), command));
         }
     }
 
@@ -330,7 +323,7 @@ impl<T: Machine> Client<T> {
                 }
                 LinkEffect::Send { .. } => {}
             }
-            io.effects.push(WorkerEffect::Basic(Effect::Link(effect)));
+            io.effects.push(Effect::Link(effect));
         }
 
         io.wake_at(self.machine.deadline());

@@ -1,18 +1,14 @@
 //! Kafka Connect's worker, standalone and distributed.
 //!
-//! The `ottla` binary runs it as `connect-standalone` and `connect-distributed`. The author of a
-//! connector needs only the items that are re-exported here: implement [`Connector`] and a
-//! [`SourceTask`] or a [`SinkTask`], and put the executable into the worker's `plugin.path`.
+//! The `ottla` binary runs it as `connect-standalone` and `connect-distributed`. Connectors are
+//! written against `ottla-connect-api`.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod clients;
-#[doc(hidden)]
 pub mod fuzz;
 mod group;
-#[doc(hidden)]
-pub mod internal;
 mod io;
 mod job;
 // The playground's worker has no sockets and no `--help`, so it reads only some of the keys.
@@ -21,7 +17,6 @@ mod keys;
 #[cfg(feature = "native")]
 mod mirror_maker;
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub mod native;
 mod passwords;
 mod rest;
@@ -30,14 +25,10 @@ mod settings;
 mod source_offsets;
 mod stores;
 mod topics;
-#[doc(hidden)]
 pub mod worker;
-
-pub use ottla_connect_api::*;
 
 /// The commands of the binary.
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub const COMMANDS: &[ottla_link::command::Command] = &[
     native::STANDALONE,
     native::DISTRIBUTED,
@@ -46,5 +37,4 @@ pub const COMMANDS: &[ottla_link::command::Command] = &[
 
 /// The configuration keys of this crate's commands, for `--help` and `ottla config`.
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub const TABLES: &[ottla_part::Table] = &[keys::TABLE, mirror_maker::TABLE];

@@ -72,15 +72,6 @@ pub struct Dedicated {
     pub connectors: Vec<Properties>,
 }
 
-/// Runs these workers until Ctrl-C or SIGTERM, or until one of them fails.
-///
-/// # Errors
-///
-/// Returns a message for the user if a worker cannot start or continue.
-pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
-    run_until_failure(workers, &[])
-}
-
 /// Runs the Connect workers until shutdown. `vital` names the connectors that must keep running: if
 /// one of them or of their tasks fails permanently, all workers stop and the error is returned.
 pub(crate) fn run_until_failure(workers: Vec<Dedicated>, vital: &[&str]) -> Result<(), String> {

@@ -20,7 +20,6 @@ use crate::stores::config::{RestartOptions, TargetState};
 
 /// An HTTP request to a Connect worker's REST API.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Request {
     /// `GET`, `PUT` and so on.
     pub method: String,
@@ -42,7 +41,6 @@ pub struct Request {
 
 /// A Connect worker's response to a REST request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Response {
     /// The HTTP status code.
     pub status: u16,
@@ -54,7 +52,6 @@ pub struct Response {
 
 /// The error of a request to another worker that got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Unreachable {
     /// The cause, for the caller.
     pub reason: String,

@@ -24,7 +24,6 @@ use self::preparation::Preparation;
 use self::sink::Sink;
 pub(crate) use self::sink::group_id;
 use self::source::Source;
-use crate::internal::HostEvent;
 use crate::io::{Id, Io};
 use crate::job::Job;
 use crate::passwords::Secrets;
@@ -205,11 +204,7 @@ impl Run {
     /// Returns `true` once it has stopped, or its shutdown has timed out.
     fn advance(&mut self, scope: &mut RunContext<'_>) -> bool {
         for event in scope.io.take_events(self.id) {
-            match event {
-                HostEvent::Basic(event) => self.take_event(scope, event),
-                HostEvent::Notices(notices) => self.take_notices(scope, *notices),
-                _ => {}
-            }
+            self.take_event(scope, event);
         }
         if let Some(refusal) = scope.io.take_client_error(self.id) {
             self.fail(scope, Error::failed(refusal));
@@ -301,6 +296,7 @@ impl Run {
                 self.has_ended = true;
                 self.fail(scope, error);
             }
+            (Event::Notices(notices), _) => self.take_notices(scope, *notices),
             (Event::Skipped { log }, _) => {
                 scope.counters.skipped += 1;
                 match log {

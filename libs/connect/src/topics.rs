@@ -3,7 +3,7 @@
 use ottla_base::time::Instant;
 use ottla_client::Destination;
 use ottla_client::admin::{AdminLoop, Call};
-use ottla_client::internal::{CreationResult, create_topic_request};
+use ottla_client::topic_creation::{CreationResult, create_topic_request};
 use ottla_connect_api::{Error, ErrorKind, Properties, Result};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -36,7 +36,6 @@ use self::jobs::Jobs;
 pub use self::overview::{ConnectorOverview, JobOverview};
 use self::requests::{Origin, PendingRequest};
 use crate::group::{Group, Leader};
-use crate::internal::{HostEvent, WorkerEffect, WorkerExt};
 use crate::io::{Id, Io};
 use crate::keys::{HEADER_CONVERTER, KEY_CONVERTER, VALUE_CONVERTER};
 use crate::rest::views::LoggerLevel;
@@ -117,7 +116,6 @@ pub struct ClientId(pub(crate) u32);
 /// An external event for the worker to handle, such as a REST request or an event from a plugin or
 /// a broker connection.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// An event on a connection to a broker.
     Link(LinkEvent),
@@ -309,9 +307,7 @@ impl Worker {
         match input {
             Input::Link(event) => self.io.deliver_link_event(event),
             Input::Refused(client, sentence) => self.io.post_client_error(client, sentence),
-            Input::Plugin(id, event) => {
-                self.handle_plugin_event(now, id, HostEvent::from_released(event));
-            }
+            Input::Plugin(id, event) => self.io.post(Id(id.0), |mail| mail.events.push(event)),
             Input::Request(number, request) => self.handle_request(number, request),
             Input::Answer(id, answer) => self.io.post(Id(id), |mail| mail.answer = Some(answer)),
             Input::OffsetFileWritten(outcome) => self.stores.complete_file_write(outcome),
@@ -340,10 +336,9 @@ impl Worker {
         self.io.deadline
     }
 
-    /// Takes the effects produced since the last call.
+    /// Takes the effects produced since the last call. They must be carried out in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
-        let effects = self.take_worker_effects().into_iter();
-        effects.map(WorkerEffect::into_released).collect()
+        std::mem::take(&mut self.io.effects)
     }
 
     /// Advances each part of the worker once: its stores, group, jobs, requests and lifecycle.
@@ -590,18 +585,6 @@ impl Worker {
             _ => return,
         };
         self.io.wake();
-    }
-}
-
-impl WorkerExt for Worker {
-    fn handle_plugin_event(&mut self, now: Now, id: InstanceId, event: HostEvent) {
-        self.io.now = now;
-        self.io.wake();
-        self.io.post(Id(id.0), |mail| mail.events.push(event));
-    }
-
-    fn take_worker_effects(&mut self) -> Vec<WorkerEffect> {
-        std::mem::take(&mut self.io.effects)
     }
 }
 

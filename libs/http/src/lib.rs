@@ -8,11 +8,10 @@
 //! A node serves its page from listeners of its own, and shares the checks of [`hosts`].
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod bodies;
 mod checks;
-#[doc(hidden)]
 pub mod connections;
 pub mod hosts;
 mod listener;
@@ -23,9 +22,7 @@ mod server;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
-#[doc(hidden)]
 pub use self::bodies::Bodies;
-#[doc(hidden)]
 pub use self::rights::BrokerConnection;
 pub use self::rights::{Caller, Cluster, Login, Operation, Refusal};
 pub use self::server::Server;
@@ -45,7 +42,6 @@ pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response<Body> {
 }
 
 /// Formats an error as plain text. This is the default [`ErrorFormat`].
-#[doc(hidden)]
 pub fn plain_error(status: StatusCode, sentence: &str) -> Response<Body> {
     plain(status, format!("{sentence}\n"))
 }

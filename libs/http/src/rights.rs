@@ -22,9 +22,9 @@ use ottla_auth::scram::Scram;
 use ottla_auth::{Keys, Mechanism, NEEDS_PERMISSION};
 use ottla_client::Target;
 use ottla_link::credentials::{Source, bearer};
-use ottla_link::internal::BoxFuture;
 use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::process::warn_once;
+use ottla_link::tasks::BoxFuture;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -51,8 +51,6 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An operation of Kafka's ACLs, by its code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(missing_docs)]
 pub enum Operation {
     Read = 3,
     Write = 4,
@@ -64,7 +62,6 @@ pub enum Operation {
 
 /// The reason why a caller is not served. As a response it is 401, 403 or 503.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The caller has given no login, or one that the cluster refuses.
     NoLogin,
@@ -115,7 +112,6 @@ struct ResourcePermissions {
 }
 
 /// A handle for authenticating a request's client, used by the routes that check logins themselves.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Login {
     pub(crate) cluster: Arc<Cluster>,
@@ -174,21 +170,11 @@ impl Cluster {
     }
 
     /// Returns the brokers of `bootstrap.servers`.
-    #[doc(hidden)]
     pub fn bootstrap(&self) -> &[Target] {
         &self.bootstrap
     }
 
-    /// Asks one broker for the list of all brokers, using this service's own Kafka login. That
-    /// needs no permission.
-    #[doc(hidden)]
-    pub async fn brokers_known_to(&self, target: &Target) -> io::Result<Vec<Target>> {
-        let mut connection = self.connect(target).await?;
-        connection.brokers().await
-    }
-
     /// Connects to one broker with this service's own Kafka login.
-    #[doc(hidden)]
     pub async fn connect(&self, target: &Target) -> io::Result<BrokerConnection> {
         BrokerConnection::open(&self.dialer, target).await
     }

@@ -21,7 +21,6 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub struct Server {
     listeners: Vec<Listener>,
     checks: Checks,
-    health: MethodRouter,
 }
 
 impl Server {
@@ -37,7 +36,6 @@ impl Server {
     }
 
     /// Binds the URLs in the `listeners` setting, or the URL `default` if it has none.
-    #[doc(hidden)]
     pub async fn bind_or(keys: &Keys, default: &str) -> Result<Self, String> {
         let mut urls = keys.list(LISTENERS);
         if urls.is_empty() {
@@ -60,7 +58,6 @@ impl Server {
         Ok(Self {
             listeners,
             checks: Checks::new(own_names),
-            health: get(async || "ok\n"),
         })
     }
 
@@ -70,12 +67,6 @@ impl Server {
     pub fn with_name(mut self, name: &str) -> Self {
         self.checks.own_names.push(name.to_ascii_lowercase());
         self
-    }
-
-    /// Sets the handler of `/health`. That handler gets no authenticated [`Caller`].
-    #[must_use]
-    pub fn with_health(self, health: MethodRouter) -> Self {
-        Self { health, ..self }
     }
 
     /// Sets the format of the errors that the HTTP server itself responds with, to match what this
@@ -97,7 +88,6 @@ impl Server {
     /// Leaves authentication to the route handlers for URL paths that start with one of `prefixes`.
     /// Those handlers get a [`Login`](crate::Login) with which to authenticate the request, instead
     /// of an authenticated [`Caller`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_own_logins(mut self, prefixes: &'static [&'static str]) -> Self {
         self.checks.own_logins = prefixes;
@@ -106,7 +96,6 @@ impl Server {
 
     /// Keeps read requests to URL paths with these prefixes working while no broker responds. They
     /// are then authorised by the caller's cached permissions.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_reads_during_outages(mut self, prefixes: &'static [&'static str]) -> Self {
         self.checks.outlasting = prefixes;
@@ -131,13 +120,12 @@ impl Server {
         // Health probes use any host name and no login, so `/health` skips the checks.
         let routes = self
             .checked(cluster.into(), routes, metrics)
-            .route("/health", self.health.clone());
+            .route("/health", get(async || "ok\n"));
         self.listen(routes).join_all().await;
     }
 
     /// Builds the service's complete router from `routes` and a `/metrics` endpoint. Middleware
     /// checks each request's `Host`, `Origin`, login and body size.
-    #[doc(hidden)]
     pub fn checked(
         &self,
         cluster: Arc<Cluster>,
@@ -158,7 +146,6 @@ impl Server {
 
     /// Spawns a task per listener that serves `routes` until the returned set is dropped. It adds
     /// security headers to responses, but no checks of requests.
-    #[doc(hidden)]
     pub fn listen(&mut self, routes: Router) -> JoinSet<()> {
         let routes = routes.layer(middleware::map_response(hosts::protect));
         self.listeners

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use ottla_auth::Keys;
 
 use crate::document::{Document, Record, json_string, object};
-use crate::internal::{FIND_SCHEMAS, Lookup, Schemas};
 use crate::options::Options;
+use crate::schemas::{FIND_SCHEMAS, Lookup, Schemas};
 use crate::{Result, avro, json, quoted};
 
 /// The encoder of a topic that has a schema, or is about to get one.

@@ -4,22 +4,20 @@
 //! record, and to send them. So every fault of the file is found before the first record leaves.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod avro;
 mod columns;
 mod document;
 mod encoding;
-#[doc(hidden)]
 pub mod fuzz;
 mod input;
-#[doc(hidden)]
-pub mod internal;
 mod json;
 mod json_array;
 mod number;
 mod options;
 mod quotes;
+pub mod schemas;
 mod send;
 mod summary;
 mod table;
@@ -41,7 +39,6 @@ use self::input::Input;
 use self::options::Options;
 
 /// The commands of the binary.
-#[doc(hidden)]
 pub const COMMANDS: &[Command] = &[Command {
     name: "import",
     help: options::HELP,

@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use futures_core::Stream;
 use ottla_base::time::Instant;
 use ottla_client::assignor::TopicPartition as Place;
+use ottla_client::consumer::OpenBatch;
 use ottla_client::consumer::{self, CommitId, ConsumerOptions, Rebalance};
-use ottla_client::internal::{OpenBatch, poll_batches};
 use ottla_client::{ConsumerConfig, ConsumerEvent, Session};
 use ottla_link::process::rng;
 use ottla_protocol::ErrorCode;
@@ -209,9 +209,11 @@ impl Consumer {
             .await
     }
 
-    pub(crate) async fn poll_batches(&mut self) -> Result<Vec<OpenBatch>, Error> {
+    /// Polls like [`Self::poll`], but returns whole batches and leaves them encoded.
+    #[doc(hidden)]
+    pub async fn poll_batches(&mut self) -> Result<Vec<OpenBatch>, Error> {
         let poll = |consumer: &mut consumer::Consumer| {
-            Some(poll_batches(consumer, self.records_max)).filter(|batches| !batches.is_empty())
+            Some(consumer.poll_batches(self.records_max)).filter(|batches| !batches.is_empty())
         };
         self.worker
             .until(|reading, _| reading.poll_without_events(poll))

@@ -27,8 +27,6 @@ pub mod admin;
 mod config;
 mod consumer;
 mod error;
-#[doc(hidden)]
-pub mod internal;
 mod producer;
 mod share_consumer;
 mod worker;
@@ -37,7 +35,7 @@ pub use bytes::Bytes;
 pub use ottla_base::ids::TopicPartition;
 pub use ottla_client::consumer::{CommittedOffset, Offset};
 #[doc(hidden)]
-pub use ottla_client::consumer::{Gap, GapCause};
+pub use ottla_client::consumer::{Gap, GapCause, OpenBatch};
 pub use ottla_client::partitioner::{Partitioner, partition_for_key};
 pub use ottla_client::producer::{BorrowedRecord, GroupOffsets};
 pub use ottla_client::share_consumer::{AcknowledgeType, Receipt, SharedRecord};

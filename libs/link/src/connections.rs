@@ -17,9 +17,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::internal::reachability::Attempt;
 use crate::link::{self, Dialer, Receiver, Sender};
 use crate::process::rng;
+use crate::reachability::Attempt;
 
 /// After a failed write the reader has this long to find the cause, such as an alert of TLS.
 const CAUSE_WAIT: Duration = Duration::from_secs(1);
@@ -103,7 +103,6 @@ impl Connections {
 
     /// Has the kernel drop a connection whose data it cannot deliver within `ms`, even after the
     /// process has ended. Otherwise it retransmits for minutes. Only Linux supports this.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_delivery_timeout(mut self, ms: u32) -> Self {
         self.delivery_timeout_ms = Some(ms);

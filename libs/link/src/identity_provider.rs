@@ -336,7 +336,6 @@ impl Tokens {
 
 /// Requests an OAuth token from `url`. The client id and secret go in the form-encoded body rather
 /// than in a header, as Iceberg's catalogs expect.
-#[doc(hidden)]
 pub async fn request_token(
     url: &str,
     tls: Option<Connector>,

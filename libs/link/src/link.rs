@@ -19,8 +19,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::credentials::{Source, jaas_file};
-use crate::internal::BoxFuture;
 use crate::process::nonce;
+use crate::tasks::BoxFuture;
 use crate::tls::Connector;
 use crate::transport::{Reader, Transport, Writer};
 
@@ -168,7 +168,6 @@ impl Sender {
     /// Tries to send `frame` without blocking, and removes the written bytes from it. Returns true
     /// if all was sent. Otherwise pass `frame` to [`Self::send`] next, even if it is empty, to
     /// flush the stream and learn of any error.
-    #[doc(hidden)]
     pub fn try_send(&mut self, frame: &mut Bytes) -> bool {
         if let Some((_, due)) = &self.renewal
             && *due <= Instant::now()
@@ -284,7 +283,6 @@ impl Receiver {
 
 /// Returns whether the error is a permanent refusal of the SASL login, as opposed to a network or
 /// TLS failure.
-#[doc(hidden)]
 pub fn is_refused_login(error: &io::Error) -> bool {
     error
         .get_ref()
@@ -324,7 +322,6 @@ pub(crate) async fn handshake(
 
 /// Redirects this process's outgoing connections. Each route is `[requested, actual]`, both a host
 /// and port. TLS still verifies the requested host name.
-#[doc(hidden)]
 pub fn set_routes(routes: Vec<[(String, u16); 2]>) {
     _ = ROUTES.set(routes);
 }

@@ -1,9 +1,10 @@
-//! The clocks, randomness, signals and warnings of the process that holds links.
+//! The clocks, randomness, signals, warnings and data folder of the process that holds links.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
+use std::{fs, io};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ottla_base::rng::Rng;
@@ -40,7 +41,6 @@ pub fn nonce() -> io::Result<String> {
 }
 
 /// Returns 64 random bits from the system.
-#[doc(hidden)]
 pub fn seed() -> io::Result<u64> {
     random().map(u64::from_ne_bytes)
 }
@@ -81,7 +81,6 @@ pub fn wait_for_interrupts(mut goes_on: impl FnMut() -> bool) {
 }
 
 /// Completes at the first Ctrl-C or SIGTERM after its first poll.
-#[doc(hidden)]
 pub async fn interrupted() {
     use tokio::signal::unix::{SignalKind, signal};
     let Ok(mut terminate) = signal(SignalKind::terminate()) else {
@@ -111,4 +110,14 @@ fn should_log_warning(sentence: &str) -> bool {
         said.push((sentence.to_owned(), Instant::now()));
     }
     is_news
+}
+
+/// Creates a default data folder, which ignores itself in Git: it may lie in a project's checkout.
+/// A folder that exists stays as it is.
+pub fn create_default_folder(path: &Path) -> io::Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(path)?;
+    fs::write(path.join(".gitignore"), "*\n")
 }

@@ -102,7 +102,6 @@ impl Providers {
 
     /// Tells whether any of the config providers is a plugin from `plugin.path`, rather than built
     /// in.
-    #[doc(hidden)]
     pub fn has_installed(&self) -> bool {
         self.0
             .iter()
@@ -111,7 +110,6 @@ impl Providers {
 
     /// Replaces each config provider reference, such as `${file:path:key}`, in `value`. The
     /// callback `installed` resolves references to providers that come from plugins.
-    #[doc(hidden)]
     pub fn expand_with(&self, value: &str, installed: &LookUp<'_>) -> Result<String, String> {
         let mut expanded = String::new();
         let mut rest = value;

@@ -6,7 +6,7 @@
 //! a kill is in a topic of NEW (`state`).
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod batches;
 mod check;
@@ -38,7 +38,6 @@ use self::migration::Migration;
 use self::options::Options;
 
 /// The commands of the binary.
-#[doc(hidden)]
 pub const COMMANDS: &[Command] = &[Command {
     name: "migrate",
     help: options::HELP,

@@ -10,7 +10,6 @@ use ottla_auth::Keys;
 
 /// Declares a constant for each key, and a list of them for a [`Table`](crate::Table). A key's doc
 /// comment is its text in `--help`, `ottla config` and the manual.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! keys {
     (

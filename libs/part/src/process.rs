@@ -2,8 +2,8 @@
 
 use std::sync::{LazyLock, OnceLock};
 
-use ottla_link::internal::BoxFuture;
 use ottla_link::process::now_ms;
+use ottla_link::tasks::BoxFuture;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Builder, Runtime};
@@ -18,7 +18,6 @@ const STACK_BYTES: usize = 16 << 20;
 
 static IS_SHUTTING_DOWN: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 /// Called once `/ready` has succeeded. A supervisor's child sets it before it starts.
-#[doc(hidden)]
 pub static ON_READY: OnceLock<fn()> = OnceLock::new();
 static STARTED_MS: LazyLock<i64> = LazyLock::new(now_ms);
 

@@ -30,7 +30,6 @@ pub struct NotBuilt {
 /// The description of a configuration key, for help texts. A name that ends in a dot stands for all
 /// keys with that prefix.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Row {
     pub name: &'static str,
     pub support: Support,
@@ -43,7 +42,6 @@ pub struct Row {
 /// The treatment of a configuration key: it takes effect, is accepted without effect, or is not
 /// implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Support {
     Honoured,
     Ignored,

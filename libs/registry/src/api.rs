@@ -32,7 +32,6 @@ const API_VERSION: &str = "8.5.0";
 
 /// A successful response's body, with the `_schemas` records to commit before it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Answer {
     /// The body; empty for the status 204.
     pub body: Vec<u8>,
@@ -44,7 +43,6 @@ pub struct Answer {
 /// The facts that the schema registry needs from its host to answer a request: the Kafka cluster's
 /// id, and the subjects that the caller may read.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Scene {
     /// The id of the Kafka cluster.
     pub cluster_id: String,

@@ -38,7 +38,6 @@ pub(crate) enum Code {
 
 /// The body of an error response.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-#[non_exhaustive]
 pub struct Error {
     /// Confluent's code, or an HTTP status.
     pub error_code: u16,

@@ -4,13 +4,12 @@
 //! once its records are committed, which `ottla-state-topic` does for any number of instances.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod api;
 mod config;
 mod content;
 mod error;
-#[doc(hidden)]
 pub mod fuzz;
 #[cfg(feature = "native")]
 mod keys;
@@ -25,10 +24,8 @@ mod settings;
 mod store;
 mod subject;
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub mod tools;
 
-#[doc(hidden)]
 pub use self::{
     api::{Answer, Need, Scene},
     error::Error,
@@ -39,7 +36,6 @@ pub use self::{
 
 /// The commands of the binary.
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub const COMMANDS: &[ottla_link::command::Command] = &[ottla_link::command::Command {
     name: keys::COMMAND,
     help: settings::HELP,
@@ -48,5 +44,4 @@ pub const COMMANDS: &[ottla_link::command::Command] = &[ottla_link::command::Com
 
 /// The keys of its commands, for `--help` and `ottla config`.
 #[cfg(feature = "native")]
-#[doc(hidden)]
 pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];

@@ -22,7 +22,6 @@ const WARNINGS_MAX: usize = 20;
 /// The registry-wide settings from the configuration file that affect responses, such as the
 /// default compatibility level.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Defaults {
     /// `schema.compatibility.level`
     pub compatibility: Compatibility,

@@ -14,6 +14,8 @@ mod tree;
 mod writer;
 
 pub use decoder::Decoder;
+#[doc(hidden)]
+pub use decoder::RowDecoder;
 pub use mapping::Mapping;
 pub use reader::{JsonError, MAX_DEPTH, MAX_NUMBER_BYTES, Reader, Token};
 pub use tree::{Json, Number, Object};

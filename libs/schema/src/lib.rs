@@ -15,8 +15,6 @@ pub mod decimal;
 #[doc(hidden)]
 pub mod fuzz;
 #[doc(hidden)]
-pub mod internal;
-#[doc(hidden)]
 pub mod java;
 pub mod json;
 #[cfg(feature = "formats")]

@@ -7,12 +7,11 @@ use ottla_base::tree::IntoTree as _;
 use ottla_http::Operation;
 use ottla_kafka::ConsumerRecord;
 use ottla_kafka::admin::ConfigResource;
+use ottla_sql::Notice;
 use ottla_sql::catalog::{Catalog, PersistentQuery, Settings};
 use ottla_sql::command::TopicFacts;
 use ottla_sql::executor::{Host, Permission, Status, Topics};
-use ottla_sql::internal::Notice;
 use ottla_sql::run::Environment;
-use ottla_streams::internal::waits;
 use serde_json::{Value as Json, json};
 
 use crate::context::{Context, environment};
@@ -60,7 +59,7 @@ impl Host for Context {
         };
         let waits = server
             .persistent
-            .with_instance(&query.id, |instance| waits(&instance.streams));
+            .with_instance(&query.id, |instance| instance.streams.waits());
         let notice = |wait| match Notice::of(wait, &self.catalog, &server.config.service_id) {
             Notice::Waits(reason) if self.has_logins() => Notice::Waits(redact_values(&reason)),
             notice => notice,

@@ -5,14 +5,13 @@
 //! `ottla sql` calls these directly (`cli`); a `server` offers them by `rest` and `postgres`.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod cli;
 mod commands;
 mod context;
 mod endpoint;
 mod error;
-#[doc(hidden)]
 pub mod fuzz;
 mod host;
 mod keys;
@@ -32,7 +31,6 @@ use ottla_link::command::Command;
 use tokio::runtime::Builder;
 
 /// The commands of the binary.
-#[doc(hidden)]
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "sql",
@@ -57,7 +55,6 @@ pub const COMMANDS: &[Command] = &[
 ];
 
 /// The keys of its commands, for `--help` and `ottla config`.
-#[doc(hidden)]
 pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];
 
 /// Runs an async command to completion, without waiting for any query tasks that are still running

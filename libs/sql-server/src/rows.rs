@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use ottla_link::internal::spawn;
 use ottla_link::panics::contain_future;
+use ottla_link::tasks::spawn;
 use ottla_sql::{Type, Value};
 use tokio::sync::mpsc;
 

@@ -10,8 +10,8 @@ use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
 use ottla_base::tree::IntoTree as _;
+use ottla_kafka::OpenBatch;
 use ottla_kafka::admin::OffsetSpec;
-use ottla_kafka::internal::{OpenBatch, poll_batches};
 use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, TopicPartition};
 use tokio::time::timeout;
 
@@ -170,8 +170,7 @@ impl Scan {
     async fn next_batches(&mut self) -> Result<Option<Vec<OpenBatch>>> {
         let mut moved = Instant::now();
         while !self.left.is_empty() {
-            let Ok(batches) = timeout(POSITION_INTERVAL, poll_batches(&mut self.consumer)).await
-            else {
+            let Ok(batches) = timeout(POSITION_INTERVAL, self.consumer.poll_batches()).await else {
                 self.check_progress(&mut moved)?;
                 continue;
             };

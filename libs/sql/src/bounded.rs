@@ -32,13 +32,11 @@ use std::sync::atomic::AtomicBool;
 pub(crate) use self::infer::observe;
 pub use self::infer::{Sample, infer, infer_from};
 pub use self::input::Input;
-#[doc(hidden)]
 pub use self::memory::MemoryPool;
 use self::memory::{Memory, MemoryReservation};
 use self::operator::{ExecutionContext, Stage, StopReason, Tree};
 use self::reader::Reader;
 pub use self::seek::Scan;
-#[doc(hidden)]
 pub use self::worker::{Batch, Newest, Worker};
 use crate::catalog::Source;
 use crate::expression::Context;
@@ -63,7 +61,6 @@ pub struct Options {
 
 /// Counts of the records read, and of the errors that did not stop the query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Report {
     /// All records that were pushed.
     pub records: u64,
@@ -148,26 +145,22 @@ impl Plan {
 
     /// Plans a bounded query, which is one that ends instead of waiting for new records. `inputs`
     /// has one entry for each of [`Select::relations`].
-    #[doc(hidden)]
     pub fn of(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
         planner::plan(select, inputs, options)
     }
 
     /// Charges the query's memory to a shared pool, in addition to its own limit.
-    #[doc(hidden)]
     pub fn share_memory(&mut self, pool: Arc<MemoryPool>) {
         _ = self.memory.pool.set(pool);
     }
 
     /// Sets the session that functions such as `CURRENT_USER` report on.
-    #[doc(hidden)]
     pub fn set_session(&mut self, facts: Arc<SessionFacts>) {
         self.context.session = Some(facts);
     }
 
     /// Returns the cancellation flag. Once another thread sets it, the query fails, even in the
     /// middle of an expression.
-    #[doc(hidden)]
     pub fn cancellation(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.memory.is_cancelled)
     }
@@ -179,7 +172,6 @@ impl Plan {
 
     /// Returns a flag for each result column, which is true if the column is part of a declared
     /// table's key. Window bounds count as part of the key.
-    #[doc(hidden)]
     pub fn keys(&self) -> &[bool] {
         &self.keys
     }
@@ -231,7 +223,6 @@ impl Plan {
     }
 
     /// Checks whether the current scan needs no more records, as after a subquery's `LIMIT`.
-    #[doc(hidden)]
     pub fn is_scan_satisfied(&self) -> bool {
         self.has_ended
             || self
@@ -243,7 +234,6 @@ impl Plan {
     /// Returns the schemas inferred for the query's undeclared inputs: topics that have no stream
     /// or table definition. Each schema reflects all records read so far, and comes with the index
     /// of its input.
-    #[doc(hidden)]
     pub fn guesses(&self) -> impl Iterator<Item = (usize, Source)> {
         self.readers
             .iter()
@@ -255,7 +245,6 @@ impl Plan {
 
     /// Returns a warning for each field in `select` whose values have different types. Such a field
     /// is compared as text.
-    #[doc(hidden)]
     pub fn mixed_fields(&self, select: &Select) -> Vec<String> {
         let names = self
             .readers

@@ -141,7 +141,6 @@ impl Catalog {
     }
 
     /// Returns a copy with only the sources and queries whose topics all satisfy `has_topic`.
-    #[doc(hidden)]
     #[must_use]
     pub fn only(&self, has_topic: impl Fn(&str) -> bool) -> Self {
         let mut copy = self.clone();

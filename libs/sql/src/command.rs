@@ -22,7 +22,6 @@ const VERSION: u32 = 1;
 
 /// A numbered change to the SQL catalogue, with the text of the statement that made it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Command {
     version: u32,
     /// The statement as it was given.
@@ -95,7 +94,6 @@ pub struct TopicFacts {
 /// The result of validating a statement: the command to write, its effects on topics and subjects,
 /// and the response to the user.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Decision {
     /// The command to write, or `None` if nothing changes, as after `IF NOT EXISTS`.
     pub command: Option<Command>,
@@ -134,7 +132,6 @@ pub enum Effect {
 impl Command {
     /// Restricts the command's query, if it has one, so that it decodes only records whose schemas
     /// are registered under its own topics' subjects. See [`PersistentQuery::is_restricted`].
-    #[doc(hidden)]
     pub fn restrict(&mut self) {
         if let Change::Put {
             query: Some(query), ..

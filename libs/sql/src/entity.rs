@@ -1,5 +1,4 @@
 //! The responses to statements other than queries, in the JSON of ksqlDB's `/ksql`.
-#![allow(missing_docs, reason = "entities are named as in ksqlDB")]
 
 mod blocks;
 

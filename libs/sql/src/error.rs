@@ -55,7 +55,6 @@ impl PartialEq for Span {
 
 /// Why a statement was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// The text is not SQL.
     Syntax,
@@ -132,7 +131,6 @@ impl Error {
 
     /// Returns the PostgreSQL SQLSTATE code set for this error. It is set only where it is more
     /// specific than the error's `ErrorKind`.
-    #[doc(hidden)]
     pub fn state(&self) -> Option<&'static str> {
         self.0.state
     }
@@ -188,7 +186,6 @@ impl Error {
 
     /// Parses the line number from a message formatted by [`Error::show`]. ksqlDB's REST API has no
     /// separate field for it.
-    #[doc(hidden)]
     pub fn shown_line(shown: &str) -> Option<usize> {
         shown.strip_prefix("line ")?.split_once(':')?.0.parse().ok()
     }

@@ -3,11 +3,7 @@
 //! It asks its [`Host`] about the cluster, and changes nothing. The records to write and the topics
 //! to create are its [`Outcome`], so a host that cannot wait may drop a statement and run it again.
 
-#![allow(
-    missing_docs,
-    async_fn_in_trait,
-    reason = "only our own crates are hosts"
-)]
+#![allow(async_fn_in_trait, reason = "only our own crates are hosts")]
 
 mod changes;
 mod descriptions;
@@ -57,8 +53,7 @@ pub trait Host {
     fn status(&self, query: &PersistentQuery) -> Option<Status>;
 
     /// Returns what a persistent query is waiting for.
-    #[doc(hidden)]
-    fn notices(&self, _query: &PersistentQuery) -> Vec<crate::internal::Notice> {
+    fn notices(&self, _query: &PersistentQuery) -> Vec<crate::Notice> {
         Vec::new()
     }
 

@@ -28,7 +28,6 @@ use crate::{Error, Result, Type};
 
 /// A value of `KEY_FORMAT` or `VALUE_FORMAT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Format {
     /// A key that is ignored.
     None,
@@ -51,7 +50,6 @@ pub enum Format {
 /// The serialisation format of a record's key or value, with its options from the `WITH` clause,
 /// such as the delimiter or schema id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Encoding {
     /// The format.
     pub format: Format,
@@ -125,7 +123,6 @@ impl Format {
 
     /// Returns the SQL format for the kind of schema with which a record was decoded. Connect's
     /// JSON envelope counts as `JSON`.
-    #[doc(hidden)]
     pub fn of(origin: Origin<'_>) -> Self {
         match origin {
             Origin::Envelope(_) => Self::Json,

@@ -31,7 +31,6 @@ use self::aggregate::{Aggregator, Binding};
 use self::call::Call;
 pub(crate) use self::call::{BoundCall, call_with, compile_call, compile_table_call};
 use self::pattern::Overload;
-#[doc(hidden)]
 pub use self::session::SessionFacts;
 use crate::expression::ValueResult;
 use crate::{Result, Type};
@@ -106,7 +105,6 @@ pub enum Kind {
 
 /// The parameters and result type of one overload of a SQL function, as text for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Signature {
     /// Names and types. The type of a parameter that takes any number of arguments ends with `...`.
     pub parameters: Vec<(String, String)>,

@@ -28,7 +28,6 @@ pub struct JoinGate {
 }
 
 /// The offsets that a [`JoinGate`] needs next.
-// Exhaustive: a driver that ignored a lookup would hold its events for ever.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OffsetLookup {
     /// The start and end offsets of these topics, for [`JoinGate::set_spans`].

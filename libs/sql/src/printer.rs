@@ -1,7 +1,6 @@
 //! Rows as a table, as CSV or as lines of JSON.
 //!
 //! Record text is untrusted, so it must not act as terminal controls or spreadsheet formulas.
-#![allow(missing_docs, reason = "only our own crates print")]
 
 use std::borrow::Cow;
 use std::fmt::Write as _;

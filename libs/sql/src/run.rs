@@ -18,7 +18,6 @@ use ottla_client::{ConsumerRecord, ProducerRecord};
 
 pub(crate) use self::aggregation::retention_ms;
 pub use self::insert::Inserter;
-#[doc(hidden)]
 pub use self::push::Clock;
 pub(crate) use self::push::local_task;
 pub use self::push::{Change, PushQuery};
@@ -81,14 +80,6 @@ impl Default for Environment {
 impl fmt::Debug for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Environment").finish_non_exhaustive()
-    }
-}
-
-impl Incident {
-    /// Returns false, since an incident always concerns a record. It stays for released programs.
-    #[doc(hidden)]
-    pub fn is_notice(&self) -> bool {
-        false
     }
 }
 

@@ -264,7 +264,6 @@ pub(crate) fn find_calls<'a>(
 /// The compiled `GROUP BY` keys and aggregate calls of a query. Both are evaluated on the rows
 /// before grouping.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Grouping {
     /// The expressions of `GROUP BY`.
     pub keys: Vec<Expression>,
@@ -314,7 +313,6 @@ impl Grouping {
 /// The compiled table functions of a query, such as `EXPLODE`, which turn each input row into any
 /// number of rows.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Explosion {
     /// The scope of the outputs. Its row has the input's columns, then a value of each function.
     pub scope: Scope,

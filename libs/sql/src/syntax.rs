@@ -15,7 +15,6 @@ pub(crate) mod select;
 mod statement;
 
 pub use expr::*;
-#[doc(hidden)]
 pub use lexer::words;
 pub use lexer::{KEYWORDS, RESERVED};
 pub use parser::{
@@ -24,7 +23,6 @@ pub use parser::{
 pub use print::{quoted, quoted_text};
 pub use query::*;
 pub use script::{Piece, split, substitute};
-#[doc(hidden)]
 pub use select::{Dialect, Select};
 pub use statement::*;
 

@@ -18,7 +18,6 @@ const DEFAULT_PRECISION: u32 = 64;
 ///
 /// `Display` and serde give it as ksqlDB prints it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[allow(missing_docs)]
 pub enum Type {
     Boolean,
     /// `Value::Int32`

@@ -1,7 +1,6 @@
 //! Values as text, their order, and their size.
 
 mod interval;
-#[doc(hidden)]
 pub mod postgres;
 mod time;
 mod zone;
@@ -15,13 +14,11 @@ use ottla_schema::json::Writer;
 use ottla_schema::topic::Exact;
 use ottla_schema::{decimal, java};
 
-#[doc(hidden)]
 pub use self::interval::Interval;
 pub(crate) use self::time::{DAY_MS, epoch_ms, utc_datetime};
 pub use self::time::{
     date_text, parse_date, parse_time, parse_timestamp, time_text, timestamp_text,
 };
-#[doc(hidden)]
 pub use self::zone::SessionZone;
 pub(crate) use self::zone::{ParsedDateTime, parse_instant};
 use crate::types::MAX_PRECISION;

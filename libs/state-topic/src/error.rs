@@ -4,7 +4,6 @@ use std::fmt;
 
 /// The reason why a state topic cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Error {
     /// Another writer came first, and nothing was appended: catch up and decide again.
     Conflict,

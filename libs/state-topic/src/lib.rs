@@ -7,7 +7,7 @@
 //! [`StateTopic`] does this without IO, and [`SharedState`] runs one on tokio.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod barriers;
 mod error;
@@ -38,7 +38,6 @@ pub trait State {
 
 /// A key and a value, or a tombstone, to append to a compacted state topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Record {
     /// A compacted topic keeps the last record of each key.
     pub key: Bytes,
@@ -67,7 +66,6 @@ impl Record {
 /// The settings of a topic in which a service keeps its state, and of the connection to that
 /// topic's cluster.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Config {
     /// The bootstrap servers, and the timeouts of requests.
     pub session: SessionConfig,

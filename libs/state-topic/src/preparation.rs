@@ -3,7 +3,7 @@
 use ottla_base::time::Instant;
 use ottla_client::Destination;
 use ottla_client::admin::{AdminLoop, Call, Progress};
-use ottla_client::internal::{CreationResult, create_topic_request};
+use ottla_client::topic_creation::{CreationResult, create_topic_request};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{DescribeConfigsRequest, FindCoordinatorRequest, MetadataRequest};

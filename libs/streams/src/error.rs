@@ -53,10 +53,6 @@ impl ErrorKind {
 }
 
 impl Error {
-    /// No error has this text. It stays for released programs.
-    #[doc(hidden)]
-    pub const MISSING_VERSIONS: &str = "A joined table may lack versions of its rows";
-
     /// Wraps `cause` as an error raised by the application's processing code, as in
     /// `text.parse().map_err(Error::processing)?`.
     pub fn processing(cause: impl Display) -> Self {
@@ -106,7 +102,9 @@ impl Error {
         }
     }
 
-    pub(crate) fn is_partition_mismatch(&self) -> bool {
+    /// Tells whether the partitions of the topics do not fit the topology.
+    #[doc(hidden)]
+    pub fn is_partition_mismatch(&self) -> bool {
         self.detail == Some(Detail::PartitionMismatch)
     }
 

@@ -22,8 +22,6 @@
 mod config;
 mod dsl;
 mod error;
-#[doc(hidden)]
-pub mod internal;
 #[cfg(feature = "native")]
 mod native;
 mod processor;
@@ -57,7 +55,9 @@ pub use self::testing::TopologyTest;
 pub use self::topology::{Consumed, Node, Produced, Topology};
 #[doc(hidden)]
 pub use self::{
+    runtime::waits::Wait,
     task::{Lookahead, is_ahead},
+    testing::LiveInput,
     topology::{Decoder, Encoder, Stage},
 };
 

@@ -143,12 +143,10 @@ impl TopologyTest {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
-    /// Does nothing. It stays for released programs.
+    /// Sets how the records of real topics are treated. Call it before the first of them, and
+    /// [`Self::end_backlog`] whenever they are read to their ends.
     #[doc(hidden)]
-    pub fn note_gap(&mut self, _topic: &str, _time: i64) {}
-
-    /// Sets how the records of real topics are treated. Call it before the first of them.
-    pub(crate) fn follow(&mut self, input: LiveInput) {
+    pub fn follow(&mut self, input: LiveInput) {
         self.live = input;
         if input.is_out_of_order {
             self.task.bounds.input_time = -1;

@@ -30,7 +30,6 @@ ottla_part::keys! {
 }
 
 /// The keys of `ottla console`.
-#[doc(hidden)]
 pub const TABLE: Table = Table {
     name: "console",
     commands: &["console"],
@@ -48,7 +47,6 @@ pub const TABLE: Table = Table {
 };
 
 /// The keys of `ottla lag`.
-#[doc(hidden)]
 pub const LAG_TABLE: Table = Table {
     name: "lag",
     commands: &["lag"],

@@ -6,21 +6,17 @@
 //! `listeners` and `http` carry frames; `node` is a node's life from its configuration to its clean
 //! stop; `console` serves the console without a node.
 
-#[doc(hidden)]
 pub mod console;
 pub mod driver;
 pub mod http;
-#[doc(hidden)]
 pub mod lag;
 pub mod listeners;
 pub mod logging;
 pub mod memory;
 pub mod node;
-#[doc(hidden)]
 pub mod remote;
 pub mod security;
 pub mod store;
-#[doc(hidden)]
 pub mod system;
 
 use std::sync::OnceLock;
@@ -28,7 +24,6 @@ use std::sync::OnceLock;
 static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// Sets the version that nodes and the console report. Only the binary knows its commit.
-#[doc(hidden)]
 pub fn set_version(version: &'static str) {
     VERSION.get_or_init(|| version);
 }

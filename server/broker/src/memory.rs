@@ -13,8 +13,6 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use crate::system;
-#[doc(hidden)]
-pub use crate::system::keep_few_heaps;
 
 /// The size from which requests and responses count against the budget. A connection has few
 /// smaller ones.

@@ -3,10 +3,8 @@
 mod console;
 pub mod format;
 pub mod joining;
-#[doc(hidden)]
 pub mod membership;
 mod network;
-#[doc(hidden)]
 pub mod recovery;
 pub mod znodes;
 
@@ -16,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_link::internal::spawn;
+use ottla_link::tasks::spawn;
 use ottla_node::config::{BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::bootstrap_servers;
 use tokio::net::TcpListener;
@@ -60,7 +58,6 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
 /// Runs a node until it is told to stop. Once clients can connect, calls `start` to launch
 /// companion services, passing the bound ports and the web console's table of services. The result
 /// of `start` is dropped before the node stops, so that its Kafka clients can exit cleanly.
-#[doc(hidden)]
 pub fn run_with(
     mut config: BrokerConfig,
     started: Instant,
@@ -380,7 +377,6 @@ fn complete_advertised_listeners(config: &mut BrokerConfig, bound: &[KafkaListen
 /// Adapts the configuration to this machine before the node starts or formats its storage. A
 /// `metadata.log.dir` that leads to one of `log.dirs` is replaced by that entry. Advertised
 /// controller listeners without a host get this machine's.
-#[doc(hidden)]
 pub fn localize(config: &mut BrokerConfig) {
     lock::unify_metadata_dir(config);
     let has_no_name = config

@@ -6,7 +6,6 @@ mod directory;
 mod layout;
 mod marker;
 mod owner;
-#[doc(hidden)]
 pub mod recovery;
 mod settings;
 
@@ -76,7 +75,6 @@ pub trait Objects: Send + Sync {
 
     /// Reads a small object, and returns its content with its version tag for a conditional write
     /// by [`Objects::put_if`]. Returns `None` if the object is missing.
-    #[doc(hidden)]
     fn get_tagged(&self, key: &str) -> Result<Option<(Bytes, String)>, StoreFailure> {
         let mut content = Vec::new();
         match self.get(key, None, &mut content) {
@@ -88,14 +86,12 @@ pub trait Objects: Send + Sync {
     /// Replaces an object atomically if its version tag still matches, and returns whether it was
     /// written. With a tag of `None`, it writes only if the object is missing. A store without
     /// conditional writes always writes.
-    #[doc(hidden)]
     fn put_if(&self, key: &str, content: Bytes, _tag: Option<&str>) -> Result<bool, StoreFailure> {
         self.put(key, &mut std::iter::once(Ok(content)))
             .map(|()| true)
     }
 
     /// Returns the keys of all objects below a folder.
-    #[doc(hidden)]
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreFailure> {
         Err(StoreFailure::Refused(format!(
             "{} cannot be listed",
@@ -396,7 +392,6 @@ impl SegmentStore {
 
 /// Retries a request for up to `RETRIES_MAX` while the store is unavailable. An upload's later
 /// requests need this, since giving up would send the whole segment again.
-#[doc(hidden)]
 pub fn with_retries<T>(
     mut request: impl FnMut() -> Result<T, StoreFailure>,
 ) -> Result<T, StoreFailure> {

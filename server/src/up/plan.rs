@@ -1,6 +1,6 @@
 //! The settings that connect the parts of `ottla up` to their node and to each other.
 
-use ottla_link::internal::create_default_folder;
+use ottla_link::process::create_default_folder;
 use ottla_link::tls::CLIENT_AUTH;
 use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol, is_wildcard};
 use ottla_node::security::Keys;

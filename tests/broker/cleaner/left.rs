@@ -9,9 +9,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ottla_core::log::cleaner::{CleanerLimits, Cleaning};
-use ottla_core::log::{Log, LogStore as _, MemoryStore};
-use ottla_core::record::{Batch, BatchHeader, Compressors, Record, batches};
+use ottla_log::cleaner::{CleanerLimits, Cleaning};
+use ottla_log::record::{Batch, BatchHeader, Compressors, Record, batches};
+use ottla_log::{Log, LogStore as _, MemoryStore};
 use ottla_tests::program::run;
 use ottla_tests::recorded;
 

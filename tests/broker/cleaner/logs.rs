@@ -6,15 +6,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ottla_core::log::{
-    AppendBatch, AppendOrigin, Log, LogConfig, LogStore as _, MemoryStore, OpenLog,
-};
-use ottla_core::record::{
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_log::record::{
     Batch, BatchBuilder, BatchOptions, CompressionType, Compressors, EndTxnMarker, HeaderRef,
     TimestampType,
 };
-use ottla_core::rng::Rng;
-use ottla_core::time::{Instant, Now};
+use ottla_log::{AppendBatch, AppendOrigin, Log, LogConfig, LogStore as _, MemoryStore, OpenLog};
 use ottla_tests::program::{command, previous_class_path};
 
 pub const DIR: &str = "topic-0";

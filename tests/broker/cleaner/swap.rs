@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ottla_core::log::cleaner::{CleanerLimits, Cleaning};
-use ottla_core::log::memory::{Inode, MemorySlice};
-use ottla_core::log::store::{Entry, StoreError};
-use ottla_core::log::{Log, LogConfig, LogStore, MemoryStore, OpenLog};
-use ottla_core::record::Compressors;
+use ottla_log::cleaner::{CleanerLimits, Cleaning};
+use ottla_log::memory::{Inode, MemorySlice};
+use ottla_log::record::Compressors;
+use ottla_log::store::{Entry, StoreError};
+use ottla_log::{Log, LogConfig, LogStore, MemoryStore, OpenLog};
 use ottla_tests::program::run;
 use ottla_tests::recorded;
 

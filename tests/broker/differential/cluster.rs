@@ -1,7 +1,7 @@
 //! ApiVersions, DescribeCluster, DescribeLogDirs, ListConfigResources, DescribeQuorum,
 //! UpdateFeatures, nodes that are not there, and frames that are none.
 
-use ottla_core::broker::api::kept_from;
+use ottla_node::broker::api::kept_from;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,

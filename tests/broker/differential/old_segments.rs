@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ottla_core::record::{CompressionType, entries};
+use ottla_log::record::{CompressionType, entries};
 use ottla_protocol::messages::AlterConfigsRequest;
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::{Str, Uuid};

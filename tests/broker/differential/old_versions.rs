@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_core::broker::api::kept_from;
-use ottla_core::record::{CompressionType, Compressors, batches};
+use ottla_log::record::{CompressionType, Compressors, batches};
+use ottla_node::broker::api::kept_from;
 use ottla_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DeleteTopicsRequest, DescribeAclsRequest, FetchRequest,
     WriteTxnMarkersRequest, create_acls_request::AclCreation,

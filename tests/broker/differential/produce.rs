@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_core::record::{CompressionType, Compressors};
+use ottla_log::record::{CompressionType, Compressors};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, MetadataRequest, ProduceRequest};

@@ -1,6 +1,6 @@
 //! Share groups beyond membership: sessions, records and their acknowledgements, offsets, state.
 
-use ottla_core::record::{Compressors, batches};
+use ottla_log::record::{Compressors, batches};
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };

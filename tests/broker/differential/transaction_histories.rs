@@ -1,7 +1,7 @@
 //! The transaction coordinator: drawn histories of one transactional id, and requests at their
 //! bounds.
 
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

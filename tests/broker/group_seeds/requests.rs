@@ -1,8 +1,8 @@
 //! One random request, valid more often than not, as each side is to be asked.
 
 use bytes::Bytes;
-use ottla_core::coordinator::group::GroupRequest;
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
+use ottla_node::coordinator::group::GroupRequest;
 use ottla_protocol::Str;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;

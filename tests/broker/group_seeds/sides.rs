@@ -8,13 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_core::coordinator::group::{
+use ottla_base::ids::ConnectionId;
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_node::coordinator::group::{
     GroupConfig, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, GroupState,
 };
-use ottla_core::coordinator::{Append, Appended, Runtime, Token};
-use ottla_core::ids::ConnectionId;
-use ottla_core::rng::Rng;
-use ottla_core::time::{Instant, Now};
+use ottla_node::coordinator::{Append, Appended, Runtime, Token};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

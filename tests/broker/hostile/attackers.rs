@@ -8,8 +8,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_core::record::{BatchBuilder, BatchOptions, CompressionType, Compressors};
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
+use ottla_log::record::{BatchBuilder, BatchOptions, CompressionType, Compressors};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;

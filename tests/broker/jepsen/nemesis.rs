@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
 use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::Cluster;
 use ottla_tests::peer::network::Network;

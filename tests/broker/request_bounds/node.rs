@@ -1,7 +1,7 @@
 //! A node in this process, with an authorizer and with much to tell.
 
 use bytes::Bytes;
-use ottla_core::ids::ConnectionId;
+use ottla_base::ids::ConnectionId;
 use ottla_protocol::messages::*;
 use ottla_protocol::{Ref, Request, Str, Struct, Uuid};
 use ottla_tests::batch::Batch;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use ottla_core::broker::api;
+use ottla_node::broker::api;
 use ottla_protocol::{
     ApiKey, Encoder, Field, Kind, Message as _, Mut, Records, RequestHeader, Schema, Struct, Uuid,
 };

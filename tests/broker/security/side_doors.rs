@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ottla_core::broker::{RequestContext, envelope};
-use ottla_core::zookeeper::jute::{Reader, Writer};
-use ottla_core::zookeeper::op;
+use ottla_node::broker::{RequestContext, envelope};
+use ottla_node::zookeeper::jute::{Reader, Writer};
+use ottla_node::zookeeper::op;
 use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest, MetadataRequest, VoteRequest};
 use ottla_tests::peer::configured::{Node, own};
 use ottla_tests::peer::{Kind, free_ports};

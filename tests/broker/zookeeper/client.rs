@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use ottla_core::zookeeper::jute::{Reader, Writer};
+use ottla_node::zookeeper::jute::{Reader, Writer};
 use ottla_tests::wait::Wait;
 
 /// How long an answer may take.

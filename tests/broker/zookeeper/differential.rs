@@ -1,7 +1,7 @@
 //! Every operation, valid and not, to Apache ZooKeeper and to Ottla: the same codes, bodies, events
 //! and Stat fields, but for ids and times. Apache's gets Kafka's znodes first.
 
-use ottla_core::zookeeper::jute::Writer;
+use ottla_node::zookeeper::jute::Writer;
 use ottla_tests::peer::Kind;
 
 use crate::zookeeper::client::Client;

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use ottla_core::zookeeper::jute::Writer;
+use ottla_node::zookeeper::jute::Writer;
 use ottla_tests::peer::Kind::Ottla;
 use ottla_tests::peer::chosen;
 use ottla_tests::peer::cluster::{Cluster, Quorum, Roles};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ottla_core::zookeeper::jute::Writer;
+use ottla_node::zookeeper::jute::Writer;
 use ottla_tests::peer::Kind;
 
 use crate::zookeeper::client::Client;

@@ -7,10 +7,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Child;
 use std::time::Duration;
 
-use ottla_core::tools::json::Json;
 use ottla_tests::peer::Kind;
 use ottla_tests::program::{command, from_base64, java_with, run_with};
 use ottla_tests::wait::Wait;
+use ottla_tools::json::Json;
 
 use crate::zookeeper::client::Client;
 use crate::zookeeper::peer::{ZooKeeper, jars, java};

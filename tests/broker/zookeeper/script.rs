@@ -1,7 +1,7 @@
 //! Requests as lines (`create /a data open 0`, `get /a watch`), and answers as text without the
 //! server-specific parts.
 
-use ottla_core::zookeeper::jute::{Malformed, Reader, Writer};
+use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
 
 use crate::zookeeper::client::Answer;
 

@@ -1,6 +1,6 @@
 //! `kill -9` while clients write: what was acknowledged is there, and so is the session.
 
-use ottla_core::zookeeper::jute::{Reader, Writer};
+use ottla_node::zookeeper::jute::{Reader, Writer};
 use ottla_tests::peer::{Kind, Peer};
 
 use crate::zookeeper::client::Client;

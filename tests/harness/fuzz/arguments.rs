@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_core::client::balancer::Report;
-use ottla_core::record::Compressors;
-use ottla_core::rng::Rng;
-use ottla_core::time::Now;
-use ottla_core::tools::{
+use ottla_base::rng::Rng;
+use ottla_base::time::Now;
+use ottla_client::balancer::Report;
+use ottla_log::record::Compressors;
+use ottla_tools::{
     BALANCER_COMMANDS, Check, DumpLog, Environment, Output, TOOLS, ToolCx, ToolEvent, start,
 };
 

@@ -2,8 +2,8 @@
 //! outgrows its bound, and every validated batch is readable.
 
 use bytes::Bytes;
-use ottla_core::record::compression::{Compressors, DecompressError};
-use ottla_core::record::{
+use ottla_log::record::compression::{Compressors, DecompressError};
+use ottla_log::record::{
     AppendOrigin, Batch, BatchRules, BatchView, CompressionType, DeleteHorizon, MAGIC_V0, MAGIC_V1,
     TimestampType, batches, down_convert, legacy, validate,
 };

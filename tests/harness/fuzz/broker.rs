@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use ottla_core::broker::Peer;
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::ids::ConnectionId;
-use ottla_core::log::MemoryStore;
-use ottla_core::machine::{Chunk, Effect, SyncOutcome};
-use ottla_core::sim::Host;
-use ottla_core::sim::mutation::Planted;
-use ottla_core::time::{Instant, Now};
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Planted;
+use ottla_base::time::{Instant, Now};
+use ottla_log::MemoryStore;
+use ottla_node::broker::Peer;
+use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::machine::{Chunk, Effect, SyncOutcome};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{
     CreateTopicsRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest,
@@ -20,6 +19,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{
     ApiKey, Decoder, Encoder, Message as _, RequestHeader, ResponseHeader, Str, Struct,
 };
+use ottla_sim::Host;
 
 use super::fill::{Known, empty};
 

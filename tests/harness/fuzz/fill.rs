@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use ottla_core::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_protocol::registry::{self, Entry};
 use ottla_protocol::{Kind, MessageSpec, Mut, Records, Str, Struct, Uuid};
 

@@ -1,7 +1,7 @@
 //! Any bytes as a log directory's journal. A replay writes no more than the entries, or refuses.
 
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_core::log::{LogStore as _, MemoryStore, journal, partition_metadata};
+use ottla_log::{LogStore as _, MemoryStore, journal, partition_metadata};
 use ottla_protocol::Uuid;
 
 use super::Choices;

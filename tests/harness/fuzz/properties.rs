@@ -1,7 +1,7 @@
 //! Fuzzes the parsers of properties and JAAS files, and the validation of a broker's settings.
 
-use ottla_core::config::{BrokerConfig, file_settings, override_setting, parse_properties};
-use ottla_core::security::jaas;
+use ottla_node::config::{BrokerConfig, file_settings, override_setting, parse_properties};
+use ottla_node::security::jaas;
 
 pub fn run(input: &[u8]) {
     let text = String::from_utf8_lossy(input);

@@ -3,10 +3,10 @@
 
 use std::io::IoSlice;
 
-use ottla_core::log::{Log, LogConfig, LogStore as _, MemoryStore, OpenLog, checkpoint};
-use ottla_core::record::{BatchView, Compressors};
-use ottla_core::time::{Instant, Now};
-use ottla_core::tools::{Check, DUMP_LOG, DumpLent, DumpLog};
+use ottla_base::time::{Instant, Now};
+use ottla_log::record::{BatchView, Compressors};
+use ottla_log::{Log, LogConfig, LogStore as _, MemoryStore, OpenLog, checkpoint};
+use ottla_tools::{Check, DUMP_LOG, DumpLent, DumpLog};
 
 use super::Choices;
 

@@ -1,8 +1,8 @@
 //! Any bytes as a record of `__remote_log_metadata`, and as the objects of its segment.
 
 use bytes::Bytes;
-use ottla_core::record::{BatchBuilder, BatchOptions, Compressors, Record};
-use ottla_core::remote::{Index, Load, Piece, SegmentEvent};
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, Record};
+use ottla_node::remote::{Index, Load, Piece, SegmentEvent};
 use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
 use ottla_protocol::{Encoder, Message as _};
 

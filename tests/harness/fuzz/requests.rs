@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use ottla_core::ids::ConnectionId;
+use ottla_base::ids::ConnectionId;
 use ottla_protocol::ApiKey;
 
 use super::Choices;

@@ -1,6 +1,6 @@
 //! Any text as lines for the playground's shell: each runs, or is refused.
 
-use ottla_core::sim::playground::{Attached, Input};
+use ottla_playground::{Attached, Input};
 
 pub fn run(input: &[u8]) {
     // This playground has no brokers of its own to start.

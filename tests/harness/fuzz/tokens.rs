@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use ottla_base::json::Json;
-use ottla_core::security::Keys;
-use ottla_core::security::oauth::{self, Signers};
-use ottla_core::security::realm::Realm;
+use ottla_node::security::Keys;
+use ottla_node::security::oauth::{self, Signers};
+use ottla_node::security::realm::Realm;
 
 use super::Choices;
 

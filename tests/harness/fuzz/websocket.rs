@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use ottla_core::ids::ConnectionId;
+use ottla_base::ids::ConnectionId;
 use tungstenite::protocol::{Role, WebSocket, WebSocketConfig};
 use tungstenite::{Error, Message};
 

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_core::config::BrokerConfig;
-use ottla_core::coordinator::Token;
-use ottla_core::ids::ConnectionId;
-use ottla_core::log::MemoryStore;
-use ottla_core::machine::{Chunk, Effect, SyncOutcome};
-use ottla_core::sim::Host;
-use ottla_core::sim::mutation::Planted;
-use ottla_core::time::{Instant, Now};
-use ottla_core::zookeeper::ZooKeeperEvent;
-use ottla_core::zookeeper::jute::{Reader, Writer};
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Planted;
+use ottla_base::time::{Instant, Now};
+use ottla_log::MemoryStore;
+use ottla_node::config::BrokerConfig;
+use ottla_node::coordinator::Token;
+use ottla_node::machine::{Chunk, Effect, SyncOutcome};
+use ottla_node::zookeeper::ZooKeeperEvent;
+use ottla_node::zookeeper::jute::{Reader, Writer};
+use ottla_sim::Host;
 
 use super::Choices;
 

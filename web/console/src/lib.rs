@@ -7,7 +7,6 @@
 //! | `ui` | the components that all views share |
 //! | `views`, `app` | one page for each address, and the frame around them |
 
-#[doc(hidden)]
 pub mod fuzz;
 // Only the browser's build calls the model.
 #[cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
@@ -25,5 +24,4 @@ mod ui;
 mod views;
 
 #[cfg(target_arch = "wasm32")]
-#[doc(hidden)]
 pub use app::start;

@@ -5,13 +5,12 @@
 //! `native` and the SQL server are on a real machine.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod cards;
 mod connect;
 mod curl;
 mod daemons;
-#[doc(hidden)]
 pub mod fuzz;
 mod replayed;
 mod sql;

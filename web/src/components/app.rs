@@ -37,13 +37,13 @@ use crate::link::{Command, Tempo};
 use crate::opening;
 use crate::overview::Front;
 use crate::pace::{self, Rest};
-use crate::playground::internal::{Course, Guide};
 use crate::playground::own_files::FileRequest;
 use crate::playground::parts::{Board, Boards};
 use crate::playground::{
     Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording,
     Subject, TimelineView, View,
 };
+use crate::playground::{Course, Guide};
 use crate::setups::Setup;
 
 const PROMPT: &str = ".terminal.active .entry input";
@@ -141,7 +141,7 @@ pub enum Msg {
     /// Puts a line at the prompt of an idle terminal.
     Command(String),
     /// Puts a lesson's example into a terminal, where the student may change it.
-    Example(crate::playground::internal::Typed),
+    Example(crate::playground::Typed),
     /// The host's list of lessons has loaded, or it has this fault.
     Course(Result<String, String>),
     /// Runs a line in an idle terminal.

@@ -12,7 +12,6 @@ use crate::infra::document;
 
 /// A user action in the playground's file editor, such as opening, saving or running a file.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Edit {
     Open(String),
     New,

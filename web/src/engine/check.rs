@@ -3,7 +3,7 @@
 use wasm_bindgen::JsValue;
 
 use super::Engine;
-use crate::playground::internal::{Verdict, check};
+use crate::playground::{Verdict, check};
 
 impl Engine {
     /// Replays the link in the first line of `request`. Any further lines are its lesson's file.

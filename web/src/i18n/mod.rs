@@ -46,13 +46,11 @@ impl Lang {
 
     /// Returns `korean` or `english`, whichever is in this language. Use it for new messages, since
     /// the [`Text`] enum of messages is a released API and cannot gain variants.
-    #[doc(hidden)]
     pub fn pick(self, korean: &'static str, english: &'static str) -> &'static str {
         if self == Lang::Ko { korean } else { english }
     }
 
     /// Returns a broker's label in this language, such as `broker 1`.
-    #[doc(hidden)]
     pub fn broker(self, id: i32) -> String {
         format!("{} {id}", self.pick("브로커", "broker"))
     }
@@ -268,11 +266,6 @@ pub enum Text {
     LegendEnd,
     LegendUncommitted,
     LegendOut,
-    ChapterLog,
-    ChapterGroups,
-    ChapterReplicas,
-    ChapterKeeping,
-    ChapterOperating,
     AllLessons,
     SoMany,
     StartHere,
@@ -339,7 +332,6 @@ pub enum Text {
     ByButton,
     Try,
     Streams,
-    ChapterStreams,
     SetupStreams,
     NoApplication,
     NoApplicationWhy,
@@ -399,7 +391,6 @@ pub enum Text {
     AcksKilledWhy,
     AcksEnd,
     AcksEndWhy,
-    ChapterMore,
     Connect,
     Sql,
     Keeps,

@@ -60,15 +60,6 @@ impl Tab {
         (Tab::Sql, "sql"),
         (Tab::Wire, "wire"),
     ];
-    /// The tabs of the first release.
-    #[doc(hidden)]
-    pub const ALL: [(Tab, &str); 5] = [
-        Self::BAR[0],
-        Self::BAR[1],
-        Self::BAR[2],
-        Self::BAR[3],
-        Self::BAR[6],
-    ];
 
     /// Returns the playground tab to open first for lesson number `lesson`. Outside a lesson,
     /// `lesson` is 0 and the tab depends on the preset scenario `setup`.

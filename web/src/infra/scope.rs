@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ottla_core::feed;
+use ottla_base::feed;
 use wasm_bindgen::prelude::*;
 use web_sys::{DedicatedWorkerGlobalScope, MessageEvent};
 
@@ -23,11 +23,9 @@ pub trait Work {
 
     /// Handles a line that a Python interpreter has sent to this web worker. The default ignores
     /// it.
-    #[doc(hidden)]
     fn hear(&mut self, _line: &str) {}
 
     /// Handles the page's request about the visitor's own files. The default ignores it.
-    #[doc(hidden)]
     fn handle_file_request(&mut self, _request: FileRequest) {}
 }
 

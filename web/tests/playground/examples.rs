@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ottla_web::i18n::Lang;
 use ottla_web::lessons::all;
-use ottla_web::playground::internal::{Guide, Typed};
 use ottla_web::playground::{Goal, Input, Lesson};
+use ottla_web::playground::{Guide, Typed};
 
 use crate::{begin, chosen_lessons, file, lesson, screens};
 

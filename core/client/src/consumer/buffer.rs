@@ -245,7 +245,7 @@ impl Consumer {
     }
 
     /// Returns whole batches until they have `max` records, and advances the positions.
-    pub(crate) fn poll_batches(&mut self, max: usize) -> Vec<OpenBatch> {
+    pub fn poll_batches(&mut self, max: usize) -> Vec<OpenBatch> {
         let mut batches = Vec::new();
         self.poll_partitions(max, &mut |position, partition, compressors, limits| {
             position.read_batches(partition, compressors, limits, &mut batches)

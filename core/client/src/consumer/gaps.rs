@@ -10,7 +10,6 @@ use super::{AutoOffsetReset, Consumer, ConsumerEvent, Position, TopicPartition};
 
 /// A break in the records read from a partition, because its topic was recreated or offsets were
 /// skipped.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub partition: TopicPartition,
@@ -18,7 +17,6 @@ pub struct Gap {
 }
 
 /// The reason for a break in the records that a consumer reads from a partition.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GapCause {
     /// The topic now has this id, and the partition is read from its start.
@@ -30,14 +28,12 @@ pub enum GapCause {
 impl Consumer {
     /// Turns on the reporting of gaps: recreated topics and skipped offsets. The caller must then
     /// call [`take_gaps`](Self::take_gaps).
-    #[doc(hidden)]
     pub fn report_gaps(&mut self) {
         self.gaps.get_or_insert_default();
     }
 
     /// Takes the pending reports of recreated topics and skipped offsets. Fetching pauses until
     /// they are taken, so all records polled so far precede them.
-    #[doc(hidden)]
     pub fn take_gaps(&mut self) -> Vec<Gap> {
         self.needs_tick |= self.has_gaps();
         self.gaps.as_mut().map(std::mem::take).unwrap_or_default()
@@ -46,7 +42,6 @@ impl Consumer {
     /// Returns the end offset of the latest compaction gap that the consumer has fetched past since
     /// the last call, if any. Offsets skipped because they hold transaction markers or aborted
     /// records are not such gaps.
-    #[doc(hidden)]
     pub fn take_compacted_end(&mut self, partition: &TopicPartition) -> Option<i64> {
         self.positions.get_mut(partition)?.compacted_end.take()
     }
@@ -58,7 +53,6 @@ impl Consumer {
 
     /// Returns the id of the topic that the partition's position refers to, once it is known. It is
     /// zero if the brokers predate topic ids.
-    #[doc(hidden)]
     pub fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.positions.get(partition)?.topic_id
     }

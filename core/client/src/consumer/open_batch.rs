@@ -9,7 +9,6 @@ use super::{ConsumerRecord, TopicPartition};
 
 /// A fetched batch that has passed its checksum and is decompressed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OpenBatch {
     pub partition: TopicPartition,
     pub header: BatchHeader,

@@ -32,7 +32,6 @@ pub(super) struct EmbeddedProtocol {
     pub step: Option<EmbeddedStep>,
 }
 
-#[doc(hidden)]
 impl Membership {
     /// Creates an unjoined group member whose caller implements the group's protocol, as Connect
     /// does. `protocol_type` takes the place of `consumer`. In a rebalance, the member keeps

@@ -9,8 +9,18 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::queue::{Batch, PartitionQueue};
 use super::{BorrowedRecord, DeliveryError, Producer, ProducerRecord, RecordId};
-use crate::internal::HeldBatch;
 use crate::partitioner::{Partitioning, Sticky, partition_for_key};
+
+/// A batch that a producer holds until a broker has acknowledged it.
+#[derive(Clone, Copy, Debug)]
+pub struct HeldBatch<'a> {
+    pub topic: &'a Str,
+    pub partition: i32,
+    pub builder: &'a BatchBuilder,
+    /// The time from which `linger.ms` counts.
+    pub created: Instant,
+    pub is_in_flight: bool,
+}
 
 /// The memory of a record besides its key, value and headers.
 const RECORD_OVERHEAD: usize = 32;
@@ -74,8 +84,8 @@ impl Producer {
         self.batched_bytes + self.unassigned.bytes
     }
 
-    /// Lists the batches that no broker has acknowledged yet.
-    pub(crate) fn held_batches(&self) -> Vec<HeldBatch<'_>> {
+    /// Lists the batches that no broker has acknowledged yet, each partition's oldest first.
+    pub fn held_batches(&self) -> Vec<HeldBatch<'_>> {
         let mut held = Vec::new();
         for ((topic, partition), queue) in &self.queues {
             held.extend(queue.batches.iter().map(|batch| HeldBatch {

@@ -26,8 +26,6 @@ pub(super) struct Fences {
     topics: Vec<Str>,
     /// If this is set, every topic that it does not list is fenced too.
     all_except: Option<Vec<Str>>,
-    /// The offsets of the acknowledged fences, until they are taken.
-    offsets: Vec<(TopicPartition, i64)>,
 }
 
 impl Fences {
@@ -69,7 +67,6 @@ impl Producer {
     /// with a very high epoch. A batch cannot be empty, so each duplicates one record. Call it on
     /// an idle producer without transactions. With `all_except`, every topic outside that list is
     /// fenced too.
-    #[doc(hidden)]
     pub fn fence(
         &mut self,
         mut producer_ids: Vec<i64>,
@@ -85,15 +82,7 @@ impl Producer {
             producer_ids,
             topics: topics.to_vec(),
             all_except,
-            offsets: Vec::new(),
         };
-    }
-
-    /// Takes the offsets of the records that fences have duplicated. A fence that the partition
-    /// had already gives its earlier offset, or −1.
-    #[doc(hidden)]
-    pub fn take_fence_offsets(&mut self) -> Vec<(TopicPartition, i64)> {
-        std::mem::take(&mut self.fences.offsets)
     }
 
     /// Handles the result of fencing `producer_id` on a partition, which is done by producing a
@@ -116,9 +105,6 @@ impl Producer {
             Ok(_)
             | Err(DeliveryError::Refused(InvalidProducerEpoch | OutOfOrderSequenceNumber)) => {
                 queue.fenced.push(producer_id);
-                self.fences
-                    .offsets
-                    .extend(outcome.ok().map(|offset| (place, offset)));
             }
             // The original would be refused too. The next record carries the fence.
             Err(error) if error.is_of_record() => {

@@ -15,7 +15,6 @@ use crate::assignor::TopicPartition;
 impl DeliveryError {
     /// Tells whether the send failed because of a record's own size, key or timestamp, so that
     /// other records may still succeed.
-    #[doc(hidden)]
     pub fn is_of_record(&self) -> bool {
         use ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge};
         matches!(

@@ -39,7 +39,6 @@ pub use offset_map::ENTRY_BYTES;
 use offset_map::OffsetMap;
 use ottla_base::time::{Now, Timestamp};
 use reader::BatchReader;
-#[doc(hidden)]
 pub use removal::Removals;
 use rewrite::{Rewrite, SegmentGroup};
 use transactions::Transactions;
@@ -160,11 +159,9 @@ pub struct Cleaning<S: LogStore> {
     phase: Phase<S::File>,
     stats: CleaningStats,
     /// A replicated log sets this before the first step, and reads it after the last.
-    #[doc(hidden)]
     pub removals: Removals,
     /// Keeps the headers of all batches that a producer may still retry, and not only of its last.
     /// A replica that copies the compacted log knows duplicates by them alone.
-    #[doc(hidden)]
     pub keeps_retriable_batches: bool,
 }
 
@@ -244,7 +241,6 @@ impl<S: LogStore> Cleaning<S> {
     /// Tells whether this compaction is worth restarting with a larger key-to-offset map. That is
     /// so if the map filled up before the end of the dirty section, and no segment has been
     /// rewritten yet.
-    #[doc(hidden)]
     pub fn has_outgrown_its_map(&self) -> bool {
         matches!(self.phase, Phase::Rewriting { current: None, .. })
             && self.stats.records_read == 0

@@ -12,7 +12,6 @@
 /// The offsets below which compaction may remove expired tombstones and transaction markers. It
 /// also counts the expired records that must stay until other replicas have compacted far enough.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Removals {
     cleaned_everywhere: i64,
     emptied_below: i64,

@@ -217,6 +217,21 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
+    /// Checks only the base offsets of a read at `offset` whose batches were checked a short time
+    /// ago.
+    pub fn check_offsets(
+        &self,
+        store: &mut S,
+        offset: i64,
+        read: &FetchDataInfo<S::Slice>,
+    ) -> Result<(), LogError> {
+        if self.has_gaps_from(offset) {
+            self.check_base_offsets(store, offset, read)
+        } else {
+            self.check_headers(store, offset, read)
+        }
+    }
+
     /// Returns whether compaction may have left offset gaps from `offset` on.
     pub(crate) fn has_gaps_from(&self, offset: i64) -> bool {
         offset.max(1) <= self.compacted_below

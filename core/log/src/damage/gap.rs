@@ -13,7 +13,6 @@ impl<S: LogStore> Log<S> {
     /// Returns the offsets that are missing between the segment that holds `offset` and the next.
     /// Returns `None` if there are none, if compaction may have removed them, or if the gap was
     /// accepted as harmless.
-    #[doc(hidden)]
     pub fn unexplained_gap(
         &self,
         store: &mut S,
@@ -51,7 +50,6 @@ impl<S: LogStore> Log<S> {
     /// Records on disk that offset gaps below `offset` are due to compaction. Call it before making
     /// such a gap. Otherwise, if compaction is later turned off, recovery would mistake the gap for
     /// data lost in a power failure.
-    #[doc(hidden)]
     pub fn expect_gaps_below(&mut self, store: &mut S, offset: i64) -> Result<(), LogError> {
         if self.compacted_below < offset {
             checkpoint::write_offset(store, &self.path(COMPACTED_FILE), offset)?;

@@ -15,7 +15,6 @@ const WINDOW_BYTES: usize = 32 << 10;
 impl<S: LogStore> Log<S> {
     /// Checks cheaply that the batch headers of a read have consecutive offsets from `offset` on.
     /// If not, runs the full corruption check of [`Log::check_read`].
-    #[doc(hidden)]
     pub fn check_headers(
         &self,
         store: &mut S,

@@ -47,7 +47,6 @@ pub struct Repair<S: LogStore> {
 }
 
 /// The result of [`Repair::step`].
-// Exhaustive: the only caller must handle every step.
 #[derive(Clone, Debug)]
 pub enum RepairStep<F> {
     Worked,

@@ -17,7 +17,6 @@ use crate::{LogError, LogStore, StoreError, partition_metadata};
 /// The outcome of restoring records from a log directory's journal into their segments: the files
 /// to sync, the bytes restored, and any reasons why records may be missing.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Replayed<F> {
     /// The segments that must be synced before the journal is removed.
     pub files: Vec<F>,

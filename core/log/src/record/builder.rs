@@ -65,7 +65,6 @@ pub struct BatchBuilder {
     base_timestamp: Option<i64>,
     max_timestamp: i64,
     last_offset: i64,
-    compression_ratio: f32,
 }
 
 impl BatchBuilder {
@@ -80,7 +79,6 @@ impl BatchBuilder {
             base_timestamp: options.delete_horizon_ms,
             max_timestamp: NO_TIMESTAMP,
             last_offset: options.base_offset.saturating_sub(1),
-            compression_ratio: 1.0,
         }
     }
 
@@ -206,19 +204,12 @@ impl BatchBuilder {
         self.last_offset = last_offset;
     }
 
-    /// Sets the expected ratio of compressed to uncompressed bytes, as the producer has seen it on
-    /// this topic with this codec.
-    pub fn set_estimated_compression_ratio(&mut self, ratio: f32) {
-        self.compression_ratio = ratio;
-    }
-
     /// Returns the size of the batch: exact without compression, and an estimate with it.
     pub fn estimated_size_in_bytes(&self) -> usize {
         let records = if self.options.compression.kind == CompressionType::None {
             self.records.len()
         } else {
-            (self.records.len() as f32 * self.compression_ratio * Self::COMPRESSION_RATIO_MARGIN)
-                as usize
+            (self.records.len() as f32 * Self::COMPRESSION_RATIO_MARGIN) as usize
         };
         BATCH_HEADER_SIZE.saturating_add(records)
     }

@@ -67,5 +67,4 @@ pub use validate::{
     AppendOrigin, BatchRules, REJECTED_RECORDS_MAX, RejectedRecord, RejectionReason,
     ValidatedBatch, ValidationError, validate,
 };
-#[doc(hidden)]
 pub use validate::{Walk, validate_walked};

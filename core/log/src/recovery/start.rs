@@ -32,7 +32,6 @@ impl<S: LogStore> Recovery<S> {
 
     /// Starts recovery like [`Recovery::start`]. With `is_tiered`, the log start offset may lie
     /// below the first local segment.
-    #[doc(hidden)]
     pub fn start_tiered(
         store: &mut S,
         now: Now,

@@ -150,7 +150,6 @@ impl SimDisk {
 
     /// Copies the simulated disk for inspection, including unsynced writes but no injected faults.
     /// The copy is cheap, since it does not track what is durable.
-    #[doc(hidden)]
     pub fn readable(&self) -> Self {
         let copy = |slot: &MountedDevice| MountedDevice {
             path: slot.path.clone(),

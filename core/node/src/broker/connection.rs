@@ -36,7 +36,6 @@ use crate::security::User;
 use crate::security::realm::Realm;
 
 /// The start of the reason for closing a connection whose login has failed.
-#[doc(hidden)]
 pub const LOGIN_FAILED: &str = "Failed authentication: ";
 /// The most requests that are read ahead of the one being executed.
 pub const BACKLOG_MAX: usize = 2;
@@ -164,7 +163,6 @@ impl<S: LogStore> Connection<S> {
     /// Sets the connection's security protocol, which decides whether it needs a SASL login. This
     /// is for listeners added after the node has started. Call it right after creating the
     /// connection.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_protocol(mut self, protocol: crate::config::SecurityProtocol) -> Self {
         self.authentication = protocol.has_sasl().then(Box::default);

@@ -115,7 +115,6 @@ fn denial_event(context: &RequestContext, request: &Request, lacks: String) -> T
 
 /// Formats a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs it. `lacks` describes the
 /// missing permission.
-#[doc(hidden)]
 pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) -> String {
     // For other APIs `lacks` may end with a resource's name, which a client chooses.
     let named = if api == ApiKey::UnregisterBroker {

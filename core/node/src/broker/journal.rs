@@ -23,7 +23,6 @@ const RETRY_MS: i64 = 600_000;
 /// An input of a log directory's journal, the write-ahead log that lets many appends share one disk
 /// sync. It is either requests from shards or the result of a sync.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum JournalEvent<S: LogStore> {
     Requests(Vec<JournalRequest<S>>),
     Committed(SyncOutcome),

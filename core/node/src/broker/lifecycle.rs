@@ -25,8 +25,6 @@ use super::{Message, RequestContext, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::config::BrokerConfig;
 use crate::controller::Incarnation;
-#[doc(hidden)]
-pub use crate::controller::Incarnation as Myself;
 use crate::controller::{
     ControllerEvent, ControllerRequest, ControllerResponse, registration_request,
 };
@@ -72,7 +70,6 @@ pub enum LifecycleEvent {
     /// A log directory went offline, and stays so while the node runs.
     DirectoryFailed(Uuid),
     /// A file operation has not ended in time.
-    #[doc(hidden)]
     Stalled(super::stall::Stall),
     /// The order to move the node's leaderships away. Clients are served until [`Effect::Relieved`]
     /// signals the end of the move.
@@ -156,7 +153,6 @@ impl Identity {
     /// Returns the partitions whose ISR this broker has yet to rejoin. Replicas that a reassignment
     /// is adding are left out, since they were never in the ISR. So are those in a failed log
     /// directory, which cannot rejoin.
-    #[doc(hidden)]
     pub fn out_of_sync<'a>(
         &self,
         image: &'a MetadataImage,

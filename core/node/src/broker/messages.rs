@@ -42,7 +42,6 @@ pub enum Message<S: LogStore> {
     /// An event for the ZooKeeper server.
     ZooKeeper(ZooKeeperEvent),
     /// An event for a log directory's journal.
-    #[doc(hidden)]
     Journal(LogDirId, super::journal::JournalEvent<S>),
 }
 
@@ -71,7 +70,6 @@ pub enum Answer {
     /// The records that a shard fetched from a leader.
     Records(Result<Bytes, ErrorCode>),
     /// Another replica's response to a replica that reads it.
-    #[doc(hidden)]
     Peer(Result<crate::partition::api::PeerRecords, ErrorCode>),
     /// The controller's response to CreateTopics.
     TopicsCreated(ottla_protocol::messages::CreateTopicsResponse),
@@ -131,7 +129,6 @@ pub enum ConnectionEvent<S: LogStore> {
     /// The log levels that a request asked for.
     Levels { request: u64, levels: Levels },
     /// The table of producers, which a request waits for.
-    #[doc(hidden)]
     Producers {
         request: u64,
         meters: crate::metrics::producers::ProducerMeters,
@@ -139,7 +136,6 @@ pub enum ConnectionEvent<S: LogStore> {
     /// The throttle time of a finished request whose response has not been sent yet.
     Throttled { request: u64, throttle_ms: i32 },
     /// A shard, with its requests in progress, has waited `lasted_ms` for its disk.
-    #[doc(hidden)]
     Stalled { lasted_ms: i64 },
     /// New metadata was committed.
     Metadata(Arc<Published>),
@@ -154,7 +150,6 @@ pub enum ShardEvent {
     /// Partitions of one request that this shard owns.
     Data { token: Token, request: DataRequest },
     /// Produce requests that have waited together. Their batches for one partition share a write.
-    #[doc(hidden)]
     Produces(Vec<(Token, DataRequest)>),
     /// A request for the coordinator on this partition of `__consumer_offsets`.
     Group {
@@ -190,20 +185,16 @@ pub enum ShardEvent {
         state: LogDirState,
     },
     /// The log directories that have stalled lately, whenever that list changes.
-    #[doc(hidden)]
     StalledDirectories(Vec<LogDirId>),
     /// The shard stalled for `paused_ms` during its last event.
-    #[doc(hidden)]
     Resumed { paused_ms: i64 },
     /// The shard may use all of `log.cleaner.dedupe.buffer.size` until it gives it back.
-    #[doc(hidden)]
     CleanerBufferLent,
     /// An event on one of this shard's links to other brokers.
     Link(LinkEvent),
     /// The controller's results for the ISR changes that this shard's leaders proposed.
     IsrAnswered(Vec<IsrAnswer>),
     /// A response from the remote store of tiered storage.
-    #[doc(hidden)]
     Stored(Box<crate::remote::StoreResponse>),
     /// The order to trace the current state, for a new subscriber.
     Survey,

@@ -14,7 +14,6 @@ mod gate;
 mod handlers;
 mod inter_broker;
 pub mod internal_topics;
-#[doc(hidden)]
 pub mod journal;
 pub mod lifecycle;
 pub mod log_dirs;
@@ -26,13 +25,11 @@ pub mod quotas;
 pub(crate) mod request;
 pub mod router;
 pub mod shard;
-#[doc(hidden)]
 pub mod stall;
 pub mod telemetry;
 mod watches;
 
 pub use connection::{Connection, Peer};
-#[doc(hidden)]
 pub use gate::{denial_sentence, fill_refusal};
 pub use lifecycle::{Identity, Lifecycle, LifecycleEvent};
 pub use messages::{Answer, ConnectionEvent, Message, ShardEvent};
@@ -55,7 +52,6 @@ pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
 /// Returns how many shards the broker divides its partitions among. Unless configured, it is
 /// `cores`, capped and then rounded up to a multiple of the number of log directories. More shards
 /// would only add requests, since each sends its own replica fetches.
-#[doc(hidden)]
 pub fn shard_count_on(cores: usize, config: &crate::config::BrokerConfig) -> u16 {
     let useful = cores.clamp(1, SHARDS_DEFAULT.into()) as u16;
     let default = || useful.next_multiple_of(config.log_dirs.len().clamp(1, 1_024) as u16);

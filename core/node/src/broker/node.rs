@@ -54,7 +54,6 @@ pub struct Node<S: LogStore> {
     /// The owner of the log directories' checkpoints and disk states.
     pub log_dirs: LogDirs<S>,
     /// One for each log directory, with `ottla.log.sync=journal`.
-    #[doc(hidden)]
     pub journals: Vec<Journal<S>>,
     /// The broker's registration, heartbeats and controlled shutdown.
     pub lifecycle: Lifecycle,

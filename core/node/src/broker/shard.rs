@@ -33,13 +33,12 @@ use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
-use ottla_log::internal::spare_foreign_files;
+use ottla_log::spare_foreign_files;
 use ottla_protocol::Str;
 
 use self::cold_reads::ColdReads;
 use self::internal_requests::InternalRequests;
 use self::moving::Moves;
-#[doc(hidden)]
 pub use self::producing::SHARED_BYTES_MAX;
 use self::replicas::ReplicationState;
 use self::shares::Shares;

@@ -22,7 +22,6 @@ pub const PAUSE_MIN_MS: i64 = 1_000;
 
 /// A file operation on a log directory that has outlasted `ottla.log.stall.timeout.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Stall {
     pub log_dir: LogDirId,
     /// The shard that waits; `None` for a sync or a checkpoint.

@@ -165,10 +165,8 @@ config_struct! {
         /// `node.id`, or its old name `broker.id`.
         node_id: i32 = 1,
         /// The version that the node registers. A simulated node has none.
-        #[doc(hidden)]
         software_version: Option<&'static str> = None,
         /// The shard of each partition, set once the node has read its log directories.
-        #[doc(hidden)]
         shard_map: super::ShardMap = super::ShardMap::default(),
         /// `process.roles`
         process_roles: Roles = Roles::default(),
@@ -207,7 +205,6 @@ pub struct Roles {
 }
 
 /// The defaults of a node that starts without a file: alone, on loopback, in `./data`.
-#[doc(hidden)]
 pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("log.dirs", "./data"),
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),

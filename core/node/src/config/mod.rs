@@ -29,7 +29,6 @@ mod value;
 pub mod zookeeper;
 
 pub use alter::{AlterOp, Alteration, alter_configs};
-#[doc(hidden)]
 pub use broker::SINGLE_NODE;
 pub use broker::{BrokerConfig, Roles};
 pub use describe::{
@@ -40,14 +39,12 @@ pub use error::ConfigError;
 pub(crate) use fields::FromValue;
 pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
 pub use listener::{Listener, is_loopback, is_wildcard};
-#[doc(hidden)]
 pub use network::NetworkSettings;
 pub(crate) use network::{check_network_value, is_listener_key, is_of_network};
 pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
 pub use ottla_auth::{SecurityProtocol, text};
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
 pub(crate) use settings::{is_security_key, why_dynamic_key_is_ignored};
-#[doc(hidden)]
 pub use shard_map::ShardMap;
 pub use sources::{file_settings, override_setting};
 pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};

@@ -15,7 +15,6 @@ const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 ///
 /// They are valid only together with a node's own file, so that node checks them, and not the
 /// controller. Listeners and limits are applied separately: a conflict in one leaves the other.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkSettings {
     pub(crate) cluster: BTreeMap<String, String>,

@@ -11,7 +11,6 @@ use ottla_base::tree::{BTreeMap, IntoTree as _};
 /// The mapping from a partition to the shard that serves it, by way of the partition's log
 /// directory. It never changes while the node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ShardMap {
     directories: u16,
     /// The directories of a new topic's partitions 0, 1 and so on, as the controller assigns them.

@@ -14,10 +14,8 @@ use super::settings::{Origin, Setting};
 pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
 /// The listener of Ottla's tools at ZooKeeper's port, which no file can name. It does what
 /// Kafka 2's tools did with znodes, and takes only clients that may write those.
-#[doc(hidden)]
 pub const TOOLS_LISTENER: &str = "zookeeper-tools";
 /// The `client.id` by which a tool asks for that listener.
-#[doc(hidden)]
 pub const TOOLS_CLIENT_ID: &str = "zookeeper-tool";
 /// ZooKeeper's port, where none is named.
 pub const ZOOKEEPER_PORT: u16 = 2181;

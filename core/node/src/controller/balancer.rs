@@ -85,7 +85,6 @@ impl Balancer {
 /// Returns the metadata records that one run of the balancer's planner would write, without
 /// applying them. The brokers in `lost` count as gone for good. It exists so that the planner can
 /// be measured on its own.
-#[doc(hidden)]
 pub fn next_moves(
     image: &MetadataImage,
     config: &BrokerConfig,

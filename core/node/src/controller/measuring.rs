@@ -49,7 +49,6 @@ impl CommitLatency {
 
 impl<S: LogStore> MetadataReplica<S> {
     /// Returns this replica's current quorum metrics.
-    #[doc(hidden)]
     pub fn measure(&self, now: Now) -> MeasuredQuorum {
         let quorum = self.quorum();
         MeasuredQuorum {

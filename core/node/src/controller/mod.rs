@@ -15,7 +15,6 @@ mod alter_partition;
 mod alter_user_scram_credentials;
 mod apis;
 mod assign_replicas_to_dirs;
-#[doc(hidden)]
 pub mod balancer;
 mod broker_heartbeat;
 mod broker_registration;
@@ -75,8 +74,6 @@ pub use registration::{Incarnation, registration_request};
 pub use request::ControllerEvent;
 pub use update_features::QuorumFacts;
 
-#[doc(hidden)]
-pub use self::MetadataReplica as Controller;
 use self::balancer::Balancer;
 use self::heartbeat_intervals::HeartbeatIntervals;
 use self::introduction::OwnRegistration;
@@ -167,9 +164,6 @@ pub enum ControllerNews {
 pub trait ControllerMessage: From<ControllerNews> {}
 
 impl<M: From<ControllerNews>> ControllerMessage for M {}
-
-#[doc(hidden)]
-pub use ControllerMessage as Told;
 
 /// The schedule of metadata snapshots: the size and time thresholds, and when the next one is due.
 #[derive(Clone, Copy, Debug)]

@@ -32,12 +32,6 @@ pub fn validate(name: &str) -> Result<(), ApiError> {
     ))
 }
 
-/// Refuses a name that differs from an existing topic's only in '.' and '_', because their metric
-/// names would collide.
-pub fn check_collision(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
-    CollisionIndex::new(image).check(name)
-}
-
 /// An index of the existing topics, for refusing new names that differ from one only in `.` versus
 /// `_`. Unlike repeated calls of [`check_collision`], it reads the topics once.
 #[derive(Debug)]

@@ -70,14 +70,4 @@ impl<S: Clone> Replicated<S> {
             .front()
             .is_none_or(|(offset, _)| *offset > last_offset)
     }
-
-    /// Rolls back the uncommitted state by discarding every pending write that reaches `offset` or
-    /// beyond.
-    pub fn revert_to(&mut self, offset: i64) {
-        self.pending.retain(|(last, _)| *last < offset);
-        self.tip = self
-            .pending
-            .back()
-            .map_or_else(|| self.committed.clone(), |(_, state)| state.clone());
-    }
 }

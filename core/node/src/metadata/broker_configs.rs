@@ -25,7 +25,6 @@ impl MetadataImage {
     /// Returns the dynamic listener and connection limit settings in force for a node. Ottla 0.1.0
     /// stored such settings without applying them, and applying them now could lock clients out. So
     /// a value counts only if a newer controller has confirmed it under a second, hidden key.
-    #[doc(hidden)]
     pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
         let [broker, cluster] = resources_of(node_id).map(|resource| {
             let mut values = self.visible_configs(&resource);
@@ -96,7 +95,6 @@ const WARNINGS_MAX: usize = 100;
 impl Published {
     /// Returns a warning for each dynamic setting that has no effect. It checks only the broker,
     /// topic and group configurations that this metadata update changed.
-    #[doc(hidden)]
     pub fn config_warnings(&self, at_start: &BrokerConfig) -> Vec<String> {
         let Self { image, delta, .. } = self;
         if delta.configs_changed.is_empty() {

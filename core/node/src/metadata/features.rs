@@ -64,7 +64,6 @@ pub const DEFAULTS: [(&str, i16, i16); 6] = [
 ];
 
 /// Returns the level of a feature in a new cluster with this `metadata.version`.
-#[doc(hidden)]
 pub fn default_level(feature: &str, metadata_version: i16) -> i16 {
     let mut steps = DEFAULTS.iter().chain(&[(SHARE_VERSION, 31, 2)]);
     steps

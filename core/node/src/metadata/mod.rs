@@ -10,7 +10,6 @@ pub mod cluster;
 pub mod configs;
 pub mod delta;
 pub mod features;
-#[doc(hidden)]
 pub mod goals;
 pub mod group_configs;
 pub mod image;
@@ -21,7 +20,6 @@ pub mod replay;
 pub mod scram;
 pub mod snapshot;
 pub mod state;
-#[doc(hidden)]
 pub mod store_tokens;
 pub mod tokens;
 pub mod topics;
@@ -66,7 +64,6 @@ pub struct Published {
     /// waiting to learn its partitions' new leaders.
     pub lost: SmallMap<i32, Instant>,
     /// The balancer's report; only on the active controller, while the balancer has a goal.
-    #[doc(hidden)]
     pub balance: Option<Arc<ottla_client::balancer::Report>>,
 }
 

@@ -20,7 +20,6 @@ const TOKENS_MAX: usize = 16;
 /// ownership tokens (UUIDs). They are kept in the metadata, for comparison with a marker object in
 /// the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoreTokens {
     /// The id in the store's marker; zero until a broker has read its own marker back.
     pub store: Uuid,

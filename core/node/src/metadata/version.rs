@@ -34,7 +34,6 @@ pub const NAMES: [(i16, &str); 24] = [
 ];
 
 /// Returns every `metadata.version` level with its release name, such as `4.4-IV0`, in order.
-#[doc(hidden)]
 pub fn releases() -> impl DoubleEndedIterator<Item = (i16, &'static str)> {
     NAMES
         .iter()

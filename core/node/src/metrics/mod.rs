@@ -5,11 +5,9 @@
 
 pub mod clients;
 mod exposition;
-#[doc(hidden)]
 pub mod node;
 mod old_clients;
 mod partition_changes;
-#[doc(hidden)]
 pub mod producers;
 mod requests;
 
@@ -18,7 +16,6 @@ pub use old_clients::{OldClient, OldClients};
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Str;
-#[doc(hidden)]
 pub use partition_changes::PartitionChanges;
 pub use requests::{Answered, ProduceStage, RequestMeters};
 
@@ -47,7 +44,6 @@ pub struct Meters {
 
 /// Counters of the requests, errors and bytes of one kind of remote store operation: copies,
 /// fetches or deletions.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteRequests {
     requests: u64,
@@ -57,7 +53,6 @@ pub struct RemoteRequests {
 
 /// A partition's tiered storage metrics: its requests to the remote store, its remote size and its
 /// upload lag. Only the leader reports size and lag.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteMeters {
     pub(crate) copies: RemoteRequests,
@@ -100,18 +95,13 @@ pub struct MeasuredReplica {
     pub is_at_min_isr: bool,
     /// Whether the replica is offline because its storage failed.
     pub has_failed: bool,
-    #[doc(hidden)]
     pub is_damaged: bool,
     /// Whether the replica has damaged records that no other replica can supply.
-    #[doc(hidden)]
     pub has_lost_records: bool,
     /// Expired tombstones and markers that the cleaner keeps for another replica.
-    #[doc(hidden)]
     pub held_back_records: u64,
     /// The partition's replicas and those in sync; both 0 unless this one leads.
-    #[doc(hidden)]
     pub replicas: usize,
-    #[doc(hidden)]
     pub in_sync: usize,
 }
 
@@ -128,7 +118,6 @@ pub struct Measured {
     /// Replicas that wait to be opened.
     pub waiting: usize,
     /// Compacted replicas that the cleaner cannot work on.
-    #[doc(hidden)]
     pub uncleanable: usize,
     /// Groups that the shard coordinates.
     pub groups: usize,
@@ -139,12 +128,9 @@ pub struct Measured {
     /// Log directories of the node that are offline.
     pub offline_log_dirs: usize,
     /// The tiered storage metrics of each tiered replica, with its topic.
-    #[doc(hidden)]
     pub remote: Vec<(Str, RemoteMeters)>,
-    #[doc(hidden)]
     pub remote_cache_bytes: u64,
     /// The causes of the shard's problems.
-    #[doc(hidden)]
     pub problems: Vec<&'static str>,
     pub(crate) producers: MeasuredProducers,
     pub(crate) cleaner: CleanerBacklog,

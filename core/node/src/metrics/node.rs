@@ -12,7 +12,6 @@ use crate::metadata::Published;
 /// The Raft metrics of this node's replica of the metadata log at one moment, such as its role,
 /// epoch and high watermark.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct MeasuredQuorum {
     pub end_offset: i64,
     pub(crate) state: String,
@@ -28,7 +27,6 @@ pub struct MeasuredQuorum {
 /// The node-wide measurements that belong to no shard: the metadata quorum's state and traffic, CPU
 /// idle share, disk I/O and disk stalls.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct MeasuredNode {
     pub quorum: MeasuredQuorum,
     pub metadata_records_per_second: f64,

@@ -6,7 +6,6 @@ use crate::metadata::Published;
 /// Counters of ISR changes and unclean elections. Exactly one node counts each, so they can be
 /// summed over the cluster.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct PartitionChanges {
     pub(super) isr_shrinks: u64,
     pub(super) isr_expands: u64,

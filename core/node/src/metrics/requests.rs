@@ -11,7 +11,6 @@ use super::increment;
 pub struct Answered {
     pub api: ApiKey,
     /// The number of the API on the wire. Two APIs may share a variant of [`ApiKey`].
-    #[doc(hidden)]
     pub key: i16,
     pub version: i16,
     /// The time from the start of handling (which earlier requests may delay) to the response, in
@@ -41,7 +40,6 @@ pub struct RequestMeter {
 
 /// A stage in handling a Produce request, timed for the latency metrics. If the request spans
 /// several shards, every stage except the last is timed once per shard.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProduceStage {
     /// The request is decoded, and waits for its shard.
@@ -117,7 +115,6 @@ impl RequestMeters {
     }
 
     /// Records how long a Produce request spent in one stage of its processing.
-    #[doc(hidden)]
     pub fn passed(&mut self, stage: ProduceStage, took_us: u64) {
         self.by_produce_stage
             .entry(stage)

@@ -150,7 +150,6 @@ pub struct Reader {
     pub place: Option<Place>,
     /// Whether the reader is a replica that reads this one without following it; see
     /// [`PeerRecords`].
-    #[doc(hidden)]
     pub is_peer: bool,
 }
 
@@ -164,9 +163,7 @@ impl Reader {
 
 /// The records and offsets that a one-off fetch from another replica returns. A replica uses them
 /// to repair its own log, or to learn how far the other has compacted.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PeerRecords {
     /// The offset that was fetched.
     pub(crate) offset: i64,
@@ -225,7 +222,6 @@ pub struct ProducePart {
     /// The batch as the client sent it.
     pub records: Bytes,
     /// The result of scanning the records, if the shell has already done that.
-    #[doc(hidden)]
     pub walk: Option<ottla_log::record::Walk>,
 }
 
@@ -286,10 +282,8 @@ pub struct Readable {
     /// offset is in an older segment.
     pub at_once: bool,
     /// The records have yet to come from the remote store.
-    #[doc(hidden)]
     pub is_loading: bool,
     /// Whether a fetch has nothing to read or to tell here until the partition changes.
-    #[doc(hidden)]
     pub is_idle: bool,
     /// The partition's offsets.
     pub bounds: Bounds,
@@ -319,13 +313,11 @@ pub struct Fetched<S: LogStore> {
     pub diverging: Option<(i32, i64)>,
     /// The broker that the consumer should fetch from instead (KIP-392).
     pub preferred_read_replica: Option<i32>,
-    #[doc(hidden)]
     pub tiered: Option<Tiered>,
 }
 
 /// The outcome of a fetch at an offset that only remote storage holds: the records, or
 /// OFFSET_MOVED_TO_TIERED_STORAGE.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Tiered {
     /// OFFSET_MOVED_TO_TIERED_STORAGE, which alone among the errors comes with the log's offsets.
@@ -465,10 +457,8 @@ pub struct DescribedLogs {
     /// The directories that are offline.
     pub offline: Vec<LogDirId>,
     /// The remote bytes of the tiered partitions that it leads.
-    #[doc(hidden)]
     pub remote: Vec<(TopicIdPartition, u64)>,
     /// The cause and the message of each of the shard's problems.
-    #[doc(hidden)]
     pub problems: Vec<(&'static str, String)>,
 }
 

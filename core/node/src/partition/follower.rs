@@ -17,7 +17,6 @@
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
 use ottla_log::file_names::stray_dir;
-use ottla_log::internal::has_unsynced_truncation;
 use ottla_log::{LogError, LogStore};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::Uuid;
@@ -101,10 +100,11 @@ impl<S: LogStore> Partition<S> {
 
     /// Tells whether the follower's next fetch has to wait for a sync of its appends or truncation.
     pub(crate) fn awaits_sync(&self) -> bool {
-        self.unsynced().is_some() || has_unsynced_truncation(&self.log)
+        self.unsynced().is_some() || self.log.has_unsynced_truncation()
     }
 
-    pub(crate) fn has_doubtful_records(&self) -> bool {
+    /// Tells whether the replica will truncate a part of its log as soon as it knows a leader.
+    pub fn has_doubtful_records(&self) -> bool {
         self.doubtful_from.is_some()
     }
 

@@ -32,7 +32,7 @@ pub(super) struct Journaling {
 
 impl<S: LogStore> Partition<S> {
     /// Returns the offset below which all records would survive a power loss.
-    pub(crate) fn durable_end(&self) -> i64 {
+    pub fn durable_end(&self) -> i64 {
         let journaled = self
             .journaling
             .as_ref()

@@ -19,9 +19,6 @@ pub trait PartitionMessage: From<StorageRefusal> {}
 
 impl<M: From<StorageRefusal>> PartitionMessage for M {}
 
-#[doc(hidden)]
-pub use PartitionMessage as Told;
-
 /// The availability of a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogDirState {
@@ -39,7 +36,6 @@ pub enum LogDirState {
 pub struct PartitionOffsets {
     pub partition: TopicPartition,
     /// The topic that the offsets belong to; `None` if no file names it.
-    #[doc(hidden)]
     pub topic_id: Option<Uuid>,
     /// The log directory that holds the partition.
     pub log_dir: LogDirId,

@@ -29,7 +29,6 @@ use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
-use ottla_log::internal::has_unsynced_truncation;
 use ottla_log::producer_state::Marker;
 use ottla_log::record::{BatchRules, Compression, CompressionType, TimestampType};
 use ottla_log::{
@@ -303,7 +302,7 @@ impl<S: LogStore> Partition<S> {
     /// After a truncation, writes also wait for the log's sync and for the release of its stale
     /// entries in the journal.
     fn check_writable(&self) -> Result<(), ErrorCode> {
-        let is_truncating = has_unsynced_truncation(&self.log) || self.has_stale_journal_entries();
+        let is_truncating = self.log.has_unsynced_truncation() || self.has_stale_journal_entries();
         if self.has_room && !is_truncating {
             self.check_serving()
         } else {
@@ -654,7 +653,7 @@ impl<S: LogStore> Partition<S> {
             self.fail(error.to_string());
         } else {
             // The next start works without the list, so a full disk does not spoil the stop.
-            _ = ottla_log::internal::write_file_list(cx.store, &self.log);
+            _ = ottla_log::file_list::write(cx.store, &self.log);
         }
         self.begin_full_sync(cx, plan)
     }

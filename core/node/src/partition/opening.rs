@@ -5,10 +5,11 @@ use std::sync::Arc;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
-use ottla_log::internal::{foreign_files, set_unlisted_aside, superseded_segments, sync_set_aside};
+use ottla_log::file_list::set_unlisted_aside;
 use ottla_log::{
     LogError, LogStore, OpenLog, Recovery, StoreError, file_names, log_start, partition_metadata,
 };
+use ottla_log::{foreign_files, superseded_segments, sync_set_aside};
 use ottla_protocol::Uuid;
 
 use super::{Partition, PeerCleaning, RemoteDamage, Role, log_config, rules};

@@ -1,7 +1,6 @@
 //! Reading from a partition: on its leader, or on a follower if the reader allows it.
 
 use ottla_base::planted::Mutation;
-use ottla_log::internal::{check_offsets, hinted_offset, is_in_tail, prefetch_position};
 use ottla_log::list_offsets::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP,
     LATEST_TIMESTAMP,
@@ -73,7 +72,7 @@ impl<S: LogStore> Partition<S> {
             return Err(ErrorCode::UnknownServerError);
         }
 
-        let is_loaded = prefetch_position(&self.log, cx.store, part.fetch_offset);
+        let is_loaded = self.log.prefetch_position(cx.store, part.fetch_offset);
         if !is_loaded.map_err(|error| self.handle_log_error(cx, &error))? {
             self.trusted.forget_checks_from(part.fetch_offset);
             // An exact count would make the shard wait for the disk.
@@ -250,7 +249,7 @@ impl<S: LogStore> Partition<S> {
         bytes_left: &mut u64,
     ) -> bool {
         let offset = part.fetch_offset;
-        let is_newest = self.trusted.is_fresh(offset) && is_in_tail(&self.log, offset);
+        let is_newest = self.trusted.is_fresh(offset) && self.log.is_in_tail(offset);
         let limit = u64::try_from(part.max_bytes).unwrap_or(0).min(*bytes_left);
         if is_newest || limit == 0 || self.check_serving().is_err() {
             return true;
@@ -282,7 +281,7 @@ impl<S: LogStore> Partition<S> {
         read: &FetchDataInfo<S::Slice>,
         offset: i64,
     ) -> Result<(), LogError> {
-        let offsets = read.next.map(|next| offset..hinted_offset(&next));
+        let offsets = read.next.map(|next| offset..next.offset);
         let is_fresh = self.trusted.is_fresh(offset);
 
         if let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) {
@@ -298,7 +297,7 @@ impl<S: LogStore> Partition<S> {
                 return self.log.check_headers(store, offset, read);
             }
             if offsets.clone().is_some_and(|it| self.trusted.contains(it)) {
-                return check_offsets(&self.log, store, offset, read);
+                return self.log.check_offsets(store, offset, read);
             }
         }
 

@@ -45,7 +45,6 @@ pub struct Acquired<S: LogStore> {
     /// The acquired offset ranges in ascending order, each with its delivery count.
     pub ranges: Vec<(Range<i64>, i16)>,
     /// Batches from the remote store. The slice is empty then.
-    #[doc(hidden)]
     pub remote: Option<Bytes>,
 }
 

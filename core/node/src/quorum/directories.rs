@@ -35,7 +35,6 @@ pub(crate) fn is_loss_accepted(config: &BrokerConfig, entry: &str) -> bool {
 
 /// Checks, without changing anything, that the node could start with its log directories. Call it
 /// before writing to the directories of a node that is not open yet.
-#[doc(hidden)]
 pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<(), String> {
     check(store, config, Purpose::Start)?;
     let is_empty = |path: &String| is_unformatted(store, path);
@@ -51,7 +50,6 @@ pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<
 
 /// Checks, without changing anything, that the node's log directories can be formatted; the error
 /// says why not. Succeeds if all of them are formatted already.
-#[doc(hidden)]
 pub fn check_format<S: LogStore>(
     store: &mut S,
     config: &BrokerConfig,

@@ -74,7 +74,6 @@ impl FirstVoters {
     /// Returns the default `metadata.version` of a new cluster: the latest if this node forms it
     /// alone. Otherwise it is the older `MetadataVersion::COMPATIBLE`, because the other nodes may
     /// run an earlier release.
-    #[doc(hidden)]
     pub fn metadata_version(&self, config: &BrokerConfig) -> MetadataVersion {
         let has_others = matches!(self, Self::Initial(voters) if voters.len() > 1);
         if may_begin_cluster(config) && !has_others {
@@ -87,7 +86,6 @@ impl FirstVoters {
     /// Decides where the initial KRaft voters come from when this node's storage is formatted.
     /// Returns `self`, except that `Configured` becomes `Unknown` for a node that joins a dynamic
     /// quorum, since it must learn the voters from other controllers.
-    #[doc(hidden)]
     pub fn resolve(&self, config: &BrokerConfig) -> &Self {
         let joins = static_voters(config).is_empty() && !other_controllers(config).is_empty();
         if *self == Self::Configured && joins {
@@ -430,7 +428,6 @@ pub(crate) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Ve
 }
 
 /// Returns the host and port of each configured controller other than this node.
-#[doc(hidden)]
 pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     let voters = static_voters(config);
     if voters.is_empty() {

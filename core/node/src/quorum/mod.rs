@@ -21,9 +21,7 @@ pub use control::Voter;
 pub(crate) use directories::{
     CheckOutcome, LOST_KEY, Purpose, StoredMetadata, check, is_loss_accepted,
 };
-#[doc(hidden)]
 pub use directories::{check_format, check_start};
-#[doc(hidden)]
 pub use format::other_controllers;
 pub use format::{
     FirstVoters, FormatError, FormatOptions, Formatted, bootstrap_servers, format, in_use,

@@ -37,7 +37,6 @@ pub struct RemoteSegment {
     /// A storage plugin's own note.
     pub custom_metadata: Option<Bytes>,
     /// The producers whose transaction is open at the segment's end, and was committed after it.
-    #[doc(hidden)]
     pub committed_later: Vec<i64>,
     pub(crate) has_aborts: bool,
     pub(crate) state: State,

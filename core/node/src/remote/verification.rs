@@ -66,7 +66,6 @@ impl VerificationResults {
     }
 }
 
-#[doc(hidden)]
 impl RemoteSegment {
     /// Verifies a local segment before its upload to tiered storage. Its batches must be intact,
     /// and `indexes` must agree with them. `read` returns a byte range of the segment's log file.

@@ -9,9 +9,6 @@ use ottla_protocol::messages::alter_partition_request::{
     AlterPartitionRequest, BrokerState, PartitionData, TopicData,
 };
 
-/// The version of the requests: the first in which members of the ISR have epochs (KIP-903).
-pub const ALTER_PARTITION_VERSION: i16 = 3;
-
 /// A leader's request to the controller to change a partition's ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {

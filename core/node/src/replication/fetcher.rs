@@ -19,8 +19,6 @@ use ottla_protocol::messages::list_offsets_request::{
 };
 use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse};
 
-#[doc(hidden)]
-pub use self::ReplicaIdentity as Myself;
 use super::session::Session;
 use crate::config::BrokerConfig;
 

@@ -126,7 +126,6 @@ impl Realm {
     }
 
     /// Adds PLAIN users, by name and password.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_users(mut self, users: &[(String, String)]) -> Self {
         for (name, password) in users {
@@ -175,7 +174,6 @@ impl Realm {
     }
 
     /// Returns how long a login is valid, in ms; `None` if it never expires (KIP-368).
-    #[doc(hidden)]
     pub fn lifetime_ms(&self, mechanism: Mechanism, user: &User, now: Timestamp) -> Option<i64> {
         let most = self
             .mechanisms

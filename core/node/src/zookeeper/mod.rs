@@ -65,6 +65,8 @@ use ottla_log::LogStore;
 use self::client::{Client, Counters};
 use self::decisions::{Answer, Outcome};
 use self::inquiries::ControllerRequests;
+pub use self::kafka_tree::znodes;
+pub use self::log_format::DIR;
 use self::replica::{Replica, ReplicaEvent};
 pub use self::request::op;
 pub use self::serving::WORD_ANSWERED;
@@ -141,9 +143,6 @@ pub enum ZooKeeperNews {
 pub trait ZooKeeperMessage: From<ZooKeeperNews> {}
 
 impl<M: From<ZooKeeperNews>> ZooKeeperMessage for M {}
-
-#[doc(hidden)]
-pub use ZooKeeperMessage as Told;
 
 /// A node's ZooKeeper server.
 ///

@@ -271,7 +271,6 @@ impl Attached {
 
     /// Returns the annotations for the diagram of an attached real cluster. They hold only the
     /// consumer groups' lag statuses, since all others need the internals of simulated brokers.
-    #[doc(hidden)]
     pub fn annotations(&self, sheet: Sheet) -> Annotations {
         Annotations {
             verdicts: self.playground.verdicts.view(sheet),

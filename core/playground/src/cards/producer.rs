@@ -1,8 +1,8 @@
 //! A record's way through a producer: serializer, partitioner, accumulator and sender.
 
 use ottla_client::Producer;
-use ottla_client::internal::{HeldBatch, held_batches};
 use ottla_client::partitioner::{murmur2, partition_for_key};
+use ottla_client::producer::HeldBatch;
 use ottla_log::record::{Compressors, batches};
 
 use super::{entry, remark};
@@ -36,7 +36,7 @@ pub(super) fn draw(
         return Vec::new();
     };
     let client = newest_producer(world);
-    let mut held = client.map(held_batches).unwrap_or_default();
+    let mut held = client.map(Producer::held_batches).unwrap_or_default();
     held.retain(|batch| **batch.topic == *topic.name);
 
     let last = last_record(topic, &held);

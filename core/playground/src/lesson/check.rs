@@ -10,7 +10,6 @@ const AFTER_LAST_INPUT_US: u64 = 600_000_000;
 const SLICE_US: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verdict {
     pub outcome: Outcome,
     pub reached: usize,
@@ -20,7 +19,6 @@ pub struct Verdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// The replay goes on.
     Running,

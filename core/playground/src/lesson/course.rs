@@ -5,20 +5,17 @@ use ottla_base::json::Json;
 use crate::parts::Phrase;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Course {
     pub chapters: Vec<Chapter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Chapter {
     pub title: Phrase,
     pub lessons: Vec<Entry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     pub number: u8,
     pub title: Phrase,

@@ -6,7 +6,6 @@ use super::{objects, read_index, strings};
 
 /// The members `examples` and `hide` of a lesson's file. They change nothing in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Guide {
     pub examples: Vec<Example>,
     /// The picture has no leaders, followers and ISR.
@@ -16,7 +15,6 @@ pub struct Guide {
 
 /// Something to type, with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Example {
     /// The index of the goal with which it is shown.
     pub goal: usize,
@@ -25,7 +23,6 @@ pub struct Example {
     english: Vec<String>,
 }
 
-// Exhaustive: a terminal is at its shell's prompt, or it is not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Typed {
     /// A command, for a terminal that is at its prompt.

@@ -20,7 +20,6 @@ pub struct Handover {
     others: Vec<(Vec<Recorded>, u64, u64)>,
 }
 
-#[doc(hidden)]
 impl Session {
     /// Adds the optional Connect and SQL implementations to the playground session and all its
     /// checkpoints. The session must not have needed Connect or SQL before this call.

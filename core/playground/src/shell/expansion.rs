@@ -15,7 +15,6 @@ const FORMULA_DEPTH_MAX: usize = 16;
 
 /// The reason why the words of a statement cannot be expanded.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum ExpansionError {
     /// The variable of this name is not set, which under `set -u` ends a script.
     Unbound(String),

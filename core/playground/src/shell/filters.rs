@@ -18,7 +18,6 @@ const LINES: usize = 10;
 /// An error that stops a shell pipeline: too much buffered text, or a filter command that has
 /// failed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum PipeError {
     /// A stage holds more than [`HELD_BYTES_MAX`].
     TooMuchText,

@@ -27,7 +27,6 @@ pub struct Line {
 /// The source of a line of terminal input: typed, pasted among other commands, or pasted in a
 /// transcript with prompts and output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Origin {
     /// It was typed, or pasted into a running program.
     Keyboard,
@@ -40,7 +39,6 @@ pub enum Origin {
 /// The state of passing pasted lines to the running program's standard input: not begun, begun or
 /// ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Feeding {
     #[default]
     NotBegun,

@@ -29,7 +29,6 @@ impl Input {
     /// Tags a typed line for a session recording, so that a replay uses the current shell rather
     /// than an earlier release's. `undo` and `clear` stay untagged, since they mean the same in
     /// every release and cannot be undone.
-    #[doc(hidden)]
     #[must_use]
     pub fn recorded(self) -> Self {
         match self {

@@ -24,7 +24,6 @@ const STEPS_MAX: usize = 30_000;
 
 /// A queued unit of shell execution: a command to run or a piece of control flow.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Step {
     Pipeline(Pending),
     /// A statement, and the outputs of those of its substitutions that have run.

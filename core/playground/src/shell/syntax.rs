@@ -48,7 +48,6 @@ pub struct Stage {
 
 /// A shell command that contains other commands: a loop, a conditional or a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Compound {
     For {
         name: String,

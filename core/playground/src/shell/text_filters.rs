@@ -14,7 +14,6 @@ const BACKTRACKS: &str = "sed: the pattern backtracks too much";
 
 /// A parsed `sed`, `awk` or `cut` command, which transforms one line at a time.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum TextFilter {
     Sed(Vec<Edit>),
     /// Without a separator, fields are split at blanks.
@@ -35,7 +34,6 @@ pub struct Edit {
 
 /// One element of the output of `awk` or `cut`: literal text or a field.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Piece {
     Text(String),
     /// Counted from 1; 0 is the whole line.

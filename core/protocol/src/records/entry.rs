@@ -14,7 +14,6 @@ use crate::{Struct, Uuid};
 const UNREGISTERED: Uuid = Uuid(*b"ottla.unregister");
 
 /// A record of the metadata log, by its true type.
-// Exhaustive: it is no API, and a new record type must fail to compile where it is not handled.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetadataEntry<'a> {
     /// A record whose type has its own variant of [`MetadataRecord`].

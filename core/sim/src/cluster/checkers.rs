@@ -4,7 +4,6 @@ use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::broker::Node;
-use ottla_node::internal::has_doubtful_records;
 use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
@@ -347,7 +346,7 @@ impl Scenario {
         let Some(history) = self.model.histories.get(&replica.id()) else {
             return;
         };
-        if replica.log().needs_repair() || has_doubtful_records(replica) {
+        if replica.log().needs_repair() || replica.has_doubtful_records() {
             return;
         }
 

@@ -5,7 +5,6 @@
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::tree::BTreeMap;
-use ottla_node::internal::durable_end;
 
 use super::checkers::partitions;
 use super::fault::Fault;
@@ -137,7 +136,7 @@ impl Scenario {
                 let ends = read_batches(replica, &host.store, 0)
                     .into_iter()
                     .map(|batch| batch.next_offset());
-                if let Some(end) = ends.take_while(|end| *end <= durable_end(replica)).last() {
+                if let Some(end) = ends.take_while(|end| *end <= replica.durable_end()).last() {
                     let epoch = replica.log().leader_epochs().epoch_for_offset(end - 1);
                     claims.push(((node, replica.id()), Claim { end, epoch }));
                 }

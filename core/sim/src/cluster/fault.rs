@@ -149,7 +149,6 @@ pub enum Fault {
 
 impl Fault {
     /// An operator's mistakes, which come at the end of some runs.
-    #[doc(hidden)]
     pub const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
 
     /// The faults of nodes, disks and links. [`Fault::every`] lists the others too.
@@ -244,7 +243,6 @@ impl Fault {
     ];
 
     /// Lists the faults that the runs of a single broker count.
-    #[doc(hidden)]
     pub fn of_one_broker() -> Vec<Self> {
         let mut faults = [Self::OF_ONE_BROKER, &[Self::DirectoriesSwapped]].concat();
         for operation in DiskOp::ALL {
@@ -255,7 +253,6 @@ impl Fault {
 
     /// Iterates over every kind of fault that a cluster can meet. Unlike `ALL`, it includes
     /// operator mistakes and the faults of time, clients and stored data.
-    #[doc(hidden)]
     pub fn every() -> impl Iterator<Item = Self> {
         Self::of_main_draw().chain(Self::of_second_draw())
     }
@@ -279,7 +276,6 @@ impl Fault {
 
     /// Picks a random, non-empty set of fault kinds from `Fault::ALL` for a simulation run. Omits
     /// the kinds that are reserved for the run's end because they need a healthy cluster.
-    #[doc(hidden)]
     pub fn some(rng: &mut Rng) -> Vec<Self> {
         let some: Vec<Self> = Self::ALL
             .into_iter()

@@ -36,7 +36,6 @@ mod workloads;
 
 pub use fault::Fault;
 use ottla_base::planted::Mutation;
-#[doc(hidden)]
 pub use plan::{Feature, Preset};
 pub use promises::Promise;
 pub use protocols::Protocols;
@@ -44,26 +43,10 @@ pub use scenario::{Report, Scenario, Trim};
 
 /// Runs one cluster simulation from `seed` and returns its report. `mutation` injects a deliberate
 /// bug. `trim` limits the steps and faults, to minimise a failing run.
-#[doc(hidden)]
 pub fn play(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
     let mut scenario = Scenario::start(preset, seed, mutation, trim);
     while scenario.step() {}
     scenario.report()
-}
-
-/// Runs the cluster simulation, [`Preset::Cluster`], for one seed with the classic group protocol.
-/// `mutation` injects a deliberate bug.
-#[doc(hidden)]
-pub fn run(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
-    run_with(seed, mutation, trim, Protocols::Classic)
-}
-
-/// Runs the cluster simulation ([`Preset::Cluster`]) for `seed` with the given group protocols.
-/// `mutation` is a deliberate bug to enable. `trim` leaves out steps and faults, to minimise a
-/// failing run.
-#[doc(hidden)]
-pub fn run_with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Report {
-    play(Preset::Cluster(protocols), seed, mutation, trim)
 }
 
 /// Minimises a failing simulation run, by shortening it and then leaving out individual steps and

@@ -11,7 +11,6 @@ use super::protocols::Protocols;
 /// An optional workload or setting that a cluster simulation run may enable, such as transactions
 /// or compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Feature {
     /// Producers without idempotence, and one whose sequence numbers wrap.
     MixedProducers,
@@ -80,7 +79,6 @@ impl Feature {
 /// A focus for simulation runs, which restricts the features that a seed may enable. The checkers
 /// are the same for all presets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Preset {
     /// Any features.
     World,

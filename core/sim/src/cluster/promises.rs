@@ -92,7 +92,6 @@ impl Promise {
     ];
 
     /// The promises about records, workloads and the balancer.
-    #[doc(hidden)]
     pub const OF_WORKLOADS: &[Self] = &[
         Self::RemovedForAReason,
         Self::DeletionKept,

@@ -19,7 +19,6 @@ use super::model::Model;
 use super::nodes::{Shape, address};
 use super::plan::{Feature, PRODUCER_EXPIRY_MS, Plan, Preset, one_of};
 use super::promises::{InvariantChecks, Promise};
-use super::protocols::Protocols;
 use super::restarts::BrokerState;
 use super::workloads::Workloads;
 use crate::checks::Checker;
@@ -80,7 +79,6 @@ pub struct Report {
     pub violations: Vec<(String, String)>,
     /// The run's events, for debugging a seed.
     pub journal: Vec<String>,
-    #[doc(hidden)]
     pub features: BTreeSet<Feature>,
 }
 
@@ -129,24 +127,9 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Starts a cluster simulation whose consumer groups use the classic protocol. `mutation`
-    /// injects a deliberate bug. `trim` limits the steps and faults, to shrink a failing run.
-    #[doc(hidden)]
-    pub fn new(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
-        Self::with(seed, mutation, trim, Protocols::Classic)
-    }
-
-    /// Starts a cluster simulation whose consumers use the given group `protocols`. `mutation`
-    /// switches on a deliberate bug. `trim` can shorten the run and omit faults, to minimise a
-    /// failing seed.
-    #[doc(hidden)]
-    pub fn with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Self {
-        Self::start(Preset::Cluster(protocols), seed, mutation, trim)
-    }
-
     /// Starts a simulated cluster, creates its topics and starts its workloads. `mutation` injects
     /// a deliberate bug. `trim` limits the steps and faults, to minimise a failing seed.
-    pub(crate) fn start(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
+    pub fn start(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
         let mut rng = Rng::from_seed(seed);
         let plan = Plan::draw(preset, &mut rng);
         let mut world = World::new(WorldConfig {

@@ -5,7 +5,6 @@
 
 pub(crate) mod client;
 pub(crate) mod late;
-pub(crate) mod released;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +18,6 @@ use ottla_protocol::ApiKey;
 
 use self::client::Client;
 use self::late::LateFrames;
-#[doc(hidden)]
-pub use self::released::{appends, growth, shares, tiering, transactions};
 use super::checks::Checks;
 use super::cluster::nodes::Shape;
 use super::{Network, Program, SimDisk, Tally, World, WorldConfig};
@@ -101,7 +98,6 @@ pub trait Application {
     /// The requests that may be late.
     const APIS: &'static [ApiKey];
     /// Additional settings for all nodes.
-    #[doc(hidden)]
     const SETTINGS: &'static [(&'static str, &'static str)] = &[];
 
     /// Starts the application under test in the simulated cluster `stage`.

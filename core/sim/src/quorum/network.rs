@@ -52,11 +52,6 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// Tells whether the simulated network blocks the traffic from any node to another.
-    pub fn has_cuts(&self) -> bool {
-        !self.cut.is_empty()
-    }
-
     /// Decides at random how a message crosses the simulated network, and returns the delay of each
     /// delivery in µs. A lost message has no deliveries, and a duplicated one has two.
     pub fn carry(&self, from: i32, to: i32, rng: &mut Rng) -> Vec<u64> {

@@ -366,37 +366,6 @@ impl<S: Disk, P: Program> World<S, P> {
         Ok(())
     }
 
-    /// Removes all programs, so that the world can stand for one with programs of another type.
-    pub(crate) fn without_programs<Q>(self) -> World<S, Q> {
-        World {
-            processes: SmallMap::new(),
-            now: self.now,
-            config: self.config,
-            rng: self.rng,
-            queue: self.queue,
-            hosts: self.hosts,
-            host_ticks: self.host_ticks,
-            last_sync: self.last_sync,
-            next_process: self.next_process,
-            links: self.links,
-            outside: self.outside,
-            flights: self.flights,
-            remote: self.remote,
-            cut: self.cut,
-            held: self.held,
-            slow: self.slow,
-            astray: self.astray,
-            is_growing: self.is_growing,
-            paused: self.paused,
-            older: self.older,
-            halts: self.halts,
-            traces: self.traces,
-            planted: self.planted,
-            tally: self.tally,
-            hash: self.hash,
-        }
-    }
-
     /// Starts a program in a new process.
     pub fn spawn(&mut self, program: P) -> ProcessId {
         let id = ProcessId(self.next_process);

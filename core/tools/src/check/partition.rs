@@ -9,8 +9,8 @@ use ottla_log::file_names::{
 };
 use ottla_log::producer_snapshot;
 use ottla_log::record::Batch;
-use ottla_node::internal::ZOOKEEPER_DIR;
 use ottla_node::quorum::{METADATA_DIR, checkpoint::SnapshotId, quorum_state};
+use ottla_node::zookeeper;
 
 use super::report::{FileLocation, Report};
 use super::segment::{ScanState, Segments};
@@ -145,7 +145,7 @@ impl ReplicaDirectory {
     /// Returns `None` for a checkpoint or metadata file that belongs there.
     fn stray_file_reason(&self, name: &str) -> Option<&'static str> {
         let is_of_every_log = [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA].contains(&name);
-        let is_of_quorum = [quorum_state::FILE, ZOOKEEPER_DIR].contains(&name)
+        let is_of_quorum = [quorum_state::FILE, zookeeper::DIR].contains(&name)
             || SnapshotId::parse(name).is_some();
         if is_of_every_log || (self.is_metadata() && is_of_quorum) {
             return None;

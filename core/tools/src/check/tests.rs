@@ -316,7 +316,7 @@ fn nothing_is_wrong_with_what_a_node_leaves() {
         );
     }
     assert_eq!(store.read(&segment(6, ".txnindex")).unwrap().len(), 34);
-    let zookeeper = format!("{METADATA}/{}", ottla_node::internal::ZOOKEEPER_DIR);
+    let zookeeper = format!("{METADATA}/{}", ottla_node::zookeeper::DIR);
     store.create_dir(&zookeeper).unwrap();
     assert_eq!(checked(&mut store, &[DATA]), (0, Vec::new()));
 }

@@ -76,7 +76,6 @@ impl ConsoleConsumer {
 
     /// Installs a transformation that is applied to each record before it is printed. `make` builds
     /// it from the formatter's properties.
-    #[doc(hidden)]
     pub fn rewrite_records(
         &mut self,
         make: impl FnOnce(&Properties) -> Result<Rewrite<ConsumerRecord>, String>,

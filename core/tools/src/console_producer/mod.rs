@@ -209,7 +209,6 @@ impl ConsoleProducer {
 
     /// Installs a transformation that is applied to each record before it is sent. `make` builds it
     /// from the line reader's properties.
-    #[doc(hidden)]
     pub fn rewrite_records(
         &mut self,
         make: impl FnOnce(&Properties) -> Result<Rewrite<ProducerRecord>, String>,

@@ -1,7 +1,7 @@
 //! The command line of `kafka-consumer-groups`.
 
 use ottla_base::tree::BTreeMap;
-use ottla_node::coordinator::group::topic_regex;
+use ottla_pattern::Re2Pattern;
 use ottla_protocol::Str;
 
 use super::plan::{self, Offsets};
@@ -457,7 +457,7 @@ fn parse_list_filters(action: Action, options: &Options) -> Result<ListFilters, 
 /// Reports whether `regex` is a valid topic subscription pattern, for `kafka-consumer-groups
 /// --validate-regex`.
 fn validate_regex(regex: &str) -> Exit {
-    let stdout = match topic_regex(regex) {
+    let stdout = match Re2Pattern::new(regex) {
         Ok(_) => format!("The regular expression `{regex}` is valid.\n"),
         Err(reason) => {
             format!("The regular expression `{regex}` is invalid: {reason}.\n")

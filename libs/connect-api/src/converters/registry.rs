@@ -193,7 +193,6 @@ fn to_connect_error(error: registry::Error) -> Error {
         kind,
         message: error.message,
         key: error.key,
-        notices: None,
     }
 }
 

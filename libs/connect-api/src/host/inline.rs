@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::instance::HostedJob;
 use super::{Command, Event, InstanceId};
-use crate::internal::{HostCommand, HostEvent, InlineHostExt};
 use crate::{Catalogue, Environment, Files, Properties};
 
 /// A host that runs connectors and tasks on the caller's thread, so they should not block. The
@@ -17,7 +16,7 @@ pub struct InlineHost {
     clock: Arc<AtomicI64>,
     environment: Environment,
     instances: BTreeMap<InstanceId, HostedJob>,
-    events: VecDeque<(InstanceId, HostEvent)>,
+    events: VecDeque<(InstanceId, Event)>,
 }
 
 impl InlineHost {
@@ -38,14 +37,29 @@ impl InlineHost {
     /// Executes a command for the connector or task instance `id` on the calling thread. The
     /// resulting events are queued for [`poll`](Self::poll).
     pub fn send(&mut self, now_ms: i64, id: InstanceId, command: Command) {
-        self.send_command(now_ms, id, HostCommand::Basic(command));
+        self.clock.store(now_ms, Ordering::Relaxed);
+        let mut emit = |event| self.events.push_back((id, event));
+
+        if let Command::Start(start) = command {
+            let context = start.context(&self.environment);
+            let instance = HostedJob::start(&self.catalogue, start, &context, now_ms, &mut emit);
+            self.instances.insert(id, instance);
+        } else if let Some(instance) = self.instances.get_mut(&id) {
+            instance.handle(command, now_ms, &mut emit);
+        }
     }
 
     /// Returns the next event from a connector or task, with that instance's id. If no event is
     /// queued, it first lets each instance do the work that is due.
     pub fn poll(&mut self, now_ms: i64) -> Option<(InstanceId, Event)> {
-        let (id, event) = self.poll_event(now_ms)?;
-        Some((id, event.into_released()))
+        if self.events.is_empty() {
+            self.clock.store(now_ms, Ordering::Relaxed);
+            self.instances.retain(|&id, instance| {
+                instance.work_if_due(now_ms, &mut |event| self.events.push_back((id, event)));
+                !instance.has_ended()
+            });
+        }
+        self.events.pop_front()
     }
 
     /// Returns when the host's connectors and tasks next need polling, or `None` if none has work
@@ -60,32 +74,6 @@ impl InlineHost {
             .chain(waiting)
             .min();
         due_ms.map(|due_ms| due_ms.max(last_ms))
-    }
-}
-
-impl InlineHostExt for InlineHost {
-    fn send_command(&mut self, now_ms: i64, id: InstanceId, command: HostCommand) {
-        self.clock.store(now_ms, Ordering::Relaxed);
-        let mut emit = |event| self.events.push_back((id, event));
-
-        if let HostCommand::Basic(Command::Start(start)) = command {
-            let context = start.context(&self.environment);
-            let instance = HostedJob::start(&self.catalogue, start, &context, now_ms, &mut emit);
-            self.instances.insert(id, instance);
-        } else if let Some(instance) = self.instances.get_mut(&id) {
-            instance.handle(command, now_ms, &mut emit);
-        }
-    }
-
-    fn poll_event(&mut self, now_ms: i64) -> Option<(InstanceId, HostEvent)> {
-        if self.events.is_empty() {
-            self.clock.store(now_ms, Ordering::Relaxed);
-            self.instances.retain(|&id, instance| {
-                instance.work_if_due(now_ms, &mut |event| self.events.push_back((id, event)));
-                !instance.has_ended()
-            });
-        }
-        self.events.pop_front()
     }
 }
 

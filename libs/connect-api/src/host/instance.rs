@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Command, Event, Job, Notices, Start};
-use crate::internal::{HostCommand, HostEvent, SinkPosition};
 use crate::pipeline::{SinkPipeline, SourcePipeline, Steps};
 use crate::{
     Catalogue, Config, Connector, ConnectorKind, Context, Environment, Error, Properties, Result,
@@ -15,12 +14,6 @@ use crate::{
 pub(crate) trait RunningJob {
     /// Handles a command from the worker, and appends the resulting events to `events`.
     fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
-
-    /// Tells a sink where a partition's records begin, and appends the resulting events to
-    /// `events`. Other jobs ignore it.
-    fn set_position(&mut self, _position: SinkPosition, _events: &mut Vec<Event>) -> Result<()> {
-        Ok(())
-    }
 
     /// Returns when [`work`](Self::work) is due, or `None` to wait for a command.
     fn deadline_ms(&self) -> Option<i64>;
@@ -71,14 +64,14 @@ impl HostedJob {
         start: Start,
         context: &Context,
         now_ms: i64,
-        emit: &mut dyn FnMut(HostEvent),
+        emit: &mut dyn FnMut(Event),
     ) -> Self {
         let (event, running) = start_job(catalogue, start, context, now_ms)
             .unwrap_or_else(|error| (Event::Failed(error), None));
         if running.is_some() {
             emit_notices(context, emit);
         }
-        emit(HostEvent::Basic(event));
+        emit(event);
 
         Self {
             running,
@@ -100,26 +93,16 @@ impl HostedJob {
 
     /// Passes the worker's command to the running connector or task, or ends it on `Stop`. Passes
     /// the resulting events to `emit`.
-    pub(crate) fn handle(
-        &mut self,
-        command: HostCommand,
-        now_ms: i64,
-        emit: &mut dyn FnMut(HostEvent),
-    ) {
+    pub(crate) fn handle(&mut self, command: Command, now_ms: i64, emit: &mut dyn FnMut(Event)) {
         match command {
-            HostCommand::Basic(Command::Stop) => self.end(Event::Stopped, emit),
-            HostCommand::Basic(command) => {
-                self.run(emit, |job, events| job.handle(command, now_ms, events));
-            }
-            HostCommand::Position(position) => {
-                self.run(emit, |job, events| job.set_position(position, events));
-            }
+            Command::Stop => self.end(Event::Stopped, emit),
+            command => self.run(emit, |job, events| job.handle(command, now_ms, events)),
         }
     }
 
     /// Runs the scheduled work of this connector or task if it is due at `now_ms`, and passes the
     /// resulting events to `emit`.
-    pub(crate) fn work_if_due(&mut self, now_ms: i64, emit: &mut dyn FnMut(HostEvent)) {
+    pub(crate) fn work_if_due(&mut self, now_ms: i64, emit: &mut dyn FnMut(Event)) {
         if self.deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.run(emit, |job, events| job.work(now_ms, events));
         }
@@ -129,7 +112,7 @@ impl HostedJob {
     /// `Event::Failed`.
     fn run(
         &mut self,
-        emit: &mut dyn FnMut(HostEvent),
+        emit: &mut dyn FnMut(Event),
         call: impl FnOnce(&mut dyn RunningJob, &mut Vec<Event>) -> Result<()>,
     ) {
         let Some(running) = &mut self.running else {
@@ -140,7 +123,7 @@ impl HostedJob {
         // Notices go first: the worker needs a source partition's field order before its offset.
         emit_notices(&self.context, emit);
         for event in self.events.drain(..) {
-            emit(HostEvent::Basic(event));
+            emit(event);
         }
         if let Err(error) = outcome {
             self.end(Event::Failed(error), emit);
@@ -149,19 +132,19 @@ impl HostedJob {
 
     /// Ends the instance, if it is running, and emits `last` as its final event. The plugins are
     /// dropped first, so that their files and replication slots are free when a replacement starts.
-    fn end(&mut self, last: Event, emit: &mut dyn FnMut(HostEvent)) {
+    fn end(&mut self, last: Event, emit: &mut dyn FnMut(Event)) {
         if self.running.take().is_some() {
-            emit(HostEvent::Basic(last));
+            emit(last);
         }
     }
 }
 
 /// Takes the warnings, counters and other updates gathered in the context, and emits them if there
 /// are any.
-fn emit_notices(context: &Context, emit: &mut dyn FnMut(HostEvent)) {
+fn emit_notices(context: &Context, emit: &mut dyn FnMut(Event)) {
     let notices = std::mem::take(&mut *context.notices());
     if notices != Notices::default() {
-        emit(HostEvent::Notices(Box::new(notices)));
+        emit(Event::Notices(Box::new(notices)));
     }
 }
 

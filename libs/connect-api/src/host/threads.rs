@@ -10,7 +10,6 @@ use ottla_link::panics::{contain, failpoint};
 
 use super::instance::HostedJob;
 use super::{Command, Event, InstanceId, Start};
-use crate::internal::{HostCommand, HostEvent, ThreadHostExt};
 use crate::{Catalogue, Context, Environment, Error, ErrorKind, Properties, locked};
 
 /// The stack size of a plugin's thread, for recursion over the deepest values that parsers allow.
@@ -26,9 +25,9 @@ pub struct ThreadHost {
 /// The state shared between a plugin host and the threads on which it runs connectors and tasks.
 struct Shared {
     catalogue: Arc<Catalogue>,
-    on_event: Box<dyn Fn(InstanceId, HostEvent) + Send + Sync>,
+    on_event: Box<dyn Fn(InstanceId, Event) + Send + Sync>,
     /// Each instance's command channel and context. The credit limits bound the channels.
-    instances: Mutex<HashMap<InstanceId, (Sender<HostCommand>, Context)>>,
+    instances: Mutex<HashMap<InstanceId, (Sender<Command>, Context)>>,
 }
 
 impl ThreadHost {
@@ -39,13 +38,28 @@ impl ThreadHost {
         worker: Properties,
         events: impl Fn(InstanceId, Event) + Send + Sync + 'static,
     ) -> Self {
-        let on_event = move |id, event: HostEvent| events(id, event.into_released());
-        Self::with_listener(catalogue, worker, Box::new(on_event))
+        let shared = Shared {
+            catalogue,
+            on_event: Box::new(events),
+            instances: Mutex::default(),
+        };
+        Self {
+            environment: Environment::native(worker),
+            shared: Arc::new(shared),
+        }
     }
 
     /// Sends a command to an instance without blocking. `Start` spawns its thread.
     pub fn send(&self, id: InstanceId, command: Command) {
-        self.send_command(id, HostCommand::Basic(command));
+        if let Command::Start(start) = command {
+            return self.start(id, start);
+        }
+        if let Some((commands, context)) = locked(&self.shared.instances).get(&id) {
+            if matches!(command, Command::Stop) {
+                context.set_stopping();
+            }
+            commands.send(command).ok();
+        }
     }
 
     /// Spawns a thread that runs a connector or task instance. A panic in its plugin is reported as
@@ -79,46 +93,10 @@ impl ThreadHost {
     }
 }
 
-impl ThreadHostExt for ThreadHost {
-    fn with_listener(
-        catalogue: Arc<Catalogue>,
-        worker: Properties,
-        on_event: Box<dyn Fn(InstanceId, HostEvent) + Send + Sync>,
-    ) -> Self {
-        let shared = Shared {
-            catalogue,
-            on_event,
-            instances: Mutex::default(),
-        };
-        Self {
-            environment: Environment::native(worker),
-            shared: Arc::new(shared),
-        }
-    }
-
-    fn send_command(&self, id: InstanceId, command: HostCommand) {
-        if let HostCommand::Basic(Command::Start(start)) = command {
-            return self.start(id, start);
-        }
-        if let Some((commands, context)) = locked(&self.shared.instances).get(&id) {
-            if matches!(command, HostCommand::Basic(Command::Stop)) {
-                context.set_stopping();
-            }
-            commands.send(command).ok();
-        }
-    }
-}
-
 impl Shared {
     /// Runs a plugin instance on the current thread until it ends: handles its commands, does its
     /// due work and passes its events to the worker.
-    fn run(
-        &self,
-        id: InstanceId,
-        start: Start,
-        context: &Context,
-        commands: &Receiver<HostCommand>,
-    ) {
+    fn run(&self, id: InstanceId, start: Start, context: &Context, commands: &Receiver<Command>) {
         let began = Instant::now();
         let now_ms = || i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
         let mut events = Vec::new();
@@ -129,10 +107,10 @@ impl Shared {
         loop {
             for event in events.drain(..) {
                 match event {
-                    HostEvent::Basic(Event::TaskConfigs(_)) => {
+                    Event::TaskConfigs(_) => {
                         failpoint("connector", context.connector());
                     }
-                    HostEvent::Basic(Event::Batch(_) | Event::Taken) => {
+                    Event::Batch(_) | Event::Taken => {
                         failpoint("task", context.connector());
                     }
                     _ => {}
@@ -155,7 +133,7 @@ impl Shared {
     }
 
     fn report_failure(&self, id: InstanceId, error: Error) {
-        (self.on_event)(id, HostEvent::Basic(Event::Failed(error)));
+        (self.on_event)(id, Event::Failed(error));
     }
 }
 

@@ -12,7 +12,6 @@ use crate::context::Request;
 use crate::host::{
     Command, ConsumedRecord, Event, FILTERED, PipelineInputs, ProducedRecord, RunningJob, TopicInfo,
 };
-use crate::internal::SinkPosition;
 use crate::{Context, Error, ErrorKind, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
 
 /// The interval of empty puts, which let an idle task do time-based work.
@@ -484,10 +483,13 @@ impl RunningJob for SinkPipeline {
                 self.act_on_requests(events)?;
                 events.push(Event::Opened);
             }
-            Command::Committed(offsets)
-                if let Some(position) = SinkPosition::from_released(&offsets) =>
-            {
-                self.set_position(position, events)?;
+            Command::Position {
+                partition,
+                offset,
+                topic,
+            } => {
+                self.set_start_offset(partition, offset, &topic)?;
+                self.act_on_requests(events)?;
             }
             Command::Put(mut records) => {
                 if !self.seeks.is_empty() {
@@ -508,11 +510,6 @@ impl RunningJob for SinkPipeline {
             _ => {}
         }
         Ok(())
-    }
-
-    fn set_position(&mut self, position: SinkPosition, events: &mut Vec<Event>) -> Result<()> {
-        self.set_start_offset(position.partition, position.offset, &position.topic)?;
-        self.act_on_requests(events)
     }
 
     fn deadline_ms(&self) -> Option<i64> {

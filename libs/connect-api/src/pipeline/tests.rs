@@ -168,15 +168,7 @@ impl Rig {
         self.now_ms += ms;
         std::iter::from_fn(|| self.host.poll(self.now_ms))
             .map(|(_, event)| event)
-            .filter(|event| {
-                !matches!(
-                    event,
-                    Event::Retrying(Error {
-                        notices: Some(_),
-                        ..
-                    })
-                )
-            })
+            .filter(|event| !matches!(event, Event::Notices(_)))
             .collect()
     }
 

@@ -17,7 +17,6 @@ use tracing::level_filters::LevelFilter;
 
 use super::calls::WorkerClient;
 use super::surroundings::{HostEnvironment, write_offset_file};
-use crate::internal::{HostEvent, ThreadHostExt as _, WorkerEffect, WorkerExt as _};
 use crate::keys::OFFSET_FILE;
 use crate::worker::{ClientId, Effect, Input, Request, Response, Settings, Worker};
 
@@ -57,7 +56,6 @@ pub(super) struct Handle {
 /// with the channel for its response.
 enum Message {
     Input(Input),
-    Plugin(InstanceId, HostEvent),
     Request(Request, oneshot::Sender<Response>),
 }
 
@@ -73,11 +71,10 @@ impl Shell {
         let surroundings = HostEnvironment::new(&settings.keys, Arc::clone(&catalogue))?;
         let (messages, inbox) = mpsc::unbounded_channel();
         let events = messages.clone();
-        let on_event = Box::new(move |id, event| {
-            events.send(Message::Plugin(id, event)).ok();
-        });
-        let host =
-            ThreadHost::with_listener(Arc::clone(&catalogue), settings.properties(), on_event);
+        let on_event = move |id, event| {
+            events.send(Message::Input(Input::Plugin(id, event))).ok();
+        };
+        let host = ThreadHost::new(Arc::clone(&catalogue), settings.properties(), on_event);
         let offset_file = OFFSET_FILE
             .get(&settings.keys)
             .unwrap_or_default()
@@ -124,13 +121,8 @@ impl Shell {
         loop {
             let (effects, deadline) = self.tick(started, &mut messages);
             for effect in effects {
-                match effect {
-                    WorkerEffect::Plugin(id, command) => self.host.send_command(id, command),
-                    WorkerEffect::Basic(effect) => {
-                        if let Some(outcome) = self.perform(effect) {
-                            return outcome;
-                        }
-                    }
+                if let Some(outcome) = self.perform(effect) {
+                    return outcome;
                 }
             }
 
@@ -153,13 +145,12 @@ impl Shell {
         &mut self,
         started: Instant,
         messages: &mut Vec<Message>,
-    ) -> (Vec<WorkerEffect>, Option<ottla_base::time::Instant>) {
+    ) -> (Vec<Effect>, Option<ottla_base::time::Instant>) {
         let mut worker = self.handle.worker();
         let now = process::now(started);
         for message in messages.drain(..) {
             match message {
                 Message::Input(input) => worker.handle(now, input),
-                Message::Plugin(id, event) => worker.handle_plugin_event(now, id, event),
                 Message::Request(request, responder) => {
                     self.requests += 1;
                     self.responders.insert(self.requests, responder);
@@ -168,7 +159,7 @@ impl Shell {
             }
         }
         worker.tick(now, &compressors());
-        (worker.take_worker_effects(), worker.deadline())
+        (worker.take_effects(), worker.deadline())
     }
 
     /// Performs an action that the Connect worker has requested, such as network I/O or a plugin

@@ -12,7 +12,6 @@ use ottla_client::{Consumer, ConsumerRecord, Producer, RecordId, Topics};
 use ottla_connect_api::host::{
     Command, ConsumedRecord, Event, SINK_CREDIT_BATCHES, SOURCE_CREDIT_BYTES, TopicInfo,
 };
-use ottla_connect_api::internal::{HostCommand, SinkPosition};
 use ottla_connect_api::{Error, Properties, Result, SinkOffsets, TopicPartition};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::{ErrorCode, Str};
@@ -307,10 +306,11 @@ impl Sink {
                 id: id.to_string(),
                 partitions,
             };
-            let position = SinkPosition::new(partition.clone(), offset, topic);
-            scope
-                .io
-                .send_host_command(scope.id, HostCommand::Position(position));
+            scope.send_command(Command::Position {
+                partition: partition.clone(),
+                offset,
+                topic,
+            });
             false
         });
     }

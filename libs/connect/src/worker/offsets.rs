@@ -1,7 +1,6 @@
 //! Reading, altering and resetting a connector's offsets (KIP-875).
 
 use ottla_connect_api::host::{self, Command, Event, Start};
-use ottla_connect_api::internal::HostEvent;
 use ottla_connect_api::{ConnectorKind, Properties, SourceOffset};
 use serde_json::json;
 
@@ -167,7 +166,7 @@ impl Worker {
                 None => None,
             },
             (OffsetsStep::Checking(offsets), side) => match self.io.take_events(id).pop() {
-                Some(HostEvent::Basic(Event::OffsetsChecked(is_checked))) => {
+                Some(Event::OffsetsChecked(is_checked)) => {
                     self.check_stopped(&call.connector)?;
                     match side {
                         OffsetsBackend::Source(source) => {
@@ -179,7 +178,7 @@ impl Worker {
                     }
                     Some(OffsetsStep::Writing { is_checked })
                 }
-                Some(HostEvent::Basic(Event::Failed(error))) => {
+                Some(Event::Failed(error)) => {
                     let secrets = Secrets::for_connector(
                         &self.catalogue,
                         &self.connector(&call.connector)?.config,

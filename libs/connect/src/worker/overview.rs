@@ -8,7 +8,6 @@ use crate::group::Group;
 /// A summary of a configured connector: its name, its stored configuration and whether it is a
 /// source.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ConnectorOverview<'a> {
     /// The connector's name.
     pub name: &'a str,
@@ -20,7 +19,6 @@ pub struct ConnectorOverview<'a> {
 
 /// The name, state and any failure of a connector or task on this worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobOverview {
     /// The connector's name.
     pub connector: String,
@@ -81,7 +79,6 @@ impl Worker {
 
     /// Lists the failed connectors and tasks that will not restart by themselves, each as its
     /// connector's name and its error trace.
-    #[doc(hidden)]
     pub fn lasting_failures(&self) -> impl Iterator<Item = (&str, &str)> {
         self.jobs
             .slots

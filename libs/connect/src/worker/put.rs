@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ottla_connect_api::host::{self, Command, Event, Start};
-use ottla_connect_api::internal::HostEvent;
 use ottla_connect_api::{Error, Properties, Validation};
 
 use super::Worker;
@@ -144,8 +143,8 @@ impl Worker {
             || Secrets::for_connector(&self.catalogue, &candidate.config, &candidate.expanded);
         for event in self.io.take_events(id) {
             let mut validation = match event {
-                HostEvent::Basic(Event::Validated(validation)) => validation,
-                HostEvent::Basic(Event::Failed(error)) => {
+                Event::Validated(validation) => validation,
+                Event::Failed(error) => {
                     let status = if error.is_permanent() { 400 } else { 500 };
                     return Err(RestError::new(status, secrets().redact(&error.to_string())));
                 }

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use ottla_auth::Keys;
 use ottla_base::time::Instant;
 use ottla_client::{AutoOffsetReset, Consumer, ConsumerConfig};
-use ottla_connect::host::InlineHost;
 use ottla_connect::worker::{
     Effect, Input, Mode, Request, Response, Settings, Unreachable, Worker,
 };
-use ottla_connect::{Catalogue, MemoryFiles, json};
+use ottla_connect_api::host::InlineHost;
+use ottla_connect_api::{Catalogue, MemoryFiles, json};
 use ottla_protocol::ApiKey;
 use ottla_sim::ProcessId;
 use ottla_sim::checks::Checks;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use ottla_connect::{
+use ottla_connect_api::{
     Boundary, Config, ConfigDef, Connector, ConnectorKind, Context, Properties, Record, Result,
     SchemaAndValue, SourceOffset, SourceRecord, SourceTask, Task, Value, json,
 };

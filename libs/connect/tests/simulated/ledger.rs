@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use ottla_connect::{
+use ottla_connect_api::{
     Config, ConfigDef, Connector, ConnectorKind, Context, Result, SinkOffsets, SinkRecord,
     SinkTask, Task, TopicPartition,
 };

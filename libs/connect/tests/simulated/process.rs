@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, LinkEffect};
-use ottla_connect::host::InlineHost;
 use ottla_connect::worker::{Effect, Input, Surroundings, Worker};
+use ottla_connect_api::host::InlineHost;
 use ottla_log::record::Compressors;
 use ottla_sim::{Program, ProgramEvent};
 

@@ -80,7 +80,6 @@ impl Caller {
     }
 
     /// Whether the caller has Alter on the cluster, with which it could grant itself everything.
-    #[doc(hidden)]
     pub async fn is_administrator(&self) -> Result<bool, Refusal> {
         Ok(!self
             .filter_authorized(Operation::Alter, ResourceKind::Cluster, [CLUSTER].into())
@@ -115,7 +114,6 @@ impl Caller {
     /// Tells whether this service may relay the caller's raw Kafka requests to the brokers.
     /// Relaying hides the caller's IP address, so it is refused if a host-specific ACL restricts
     /// the caller.
-    #[doc(hidden)]
     pub async fn may_tunnel(&self) -> Result<bool, Refusal> {
         if self.credentials.is_none() {
             return Ok(true);
@@ -138,7 +136,6 @@ impl Caller {
 
     /// Returns the HTTP caller's user name, or the `sub` claim of its OAuth token. This may differ
     /// from its Kafka principal, which a broker can take from another claim.
-    #[doc(hidden)]
     pub fn user(&self) -> Option<String> {
         self.name()
             .map(str::to_owned)
@@ -152,7 +149,6 @@ impl Caller {
 
     /// Builds the `Forwarded` header that passes this caller's addresses on to another Ottla
     /// service.
-    #[doc(hidden)]
     pub fn forwarded(&self) -> String {
         crate::hosts::forwarded(&self.addresses)
     }
@@ -168,13 +164,11 @@ impl Caller {
 
     /// Writes a change to the audit log. Call it before the change, since a caller that disconnects
     /// may cancel its request. `action` must hold no secret and no record value.
-    #[doc(hidden)]
     pub fn audit_change(&self, action: &str) {
         self.write_audit("allowed", action, None);
     }
 
     /// Writes a refused action and the reason to the audit log.
-    #[doc(hidden)]
     pub fn audit_refusal(&self, action: &str, reason: &str) {
         self.audit_state().has_refusal = true;
         self.write_audit("refused", action, Some(reason));

@@ -1,7 +1,7 @@
 //! Topics, and the brokers that have them.
 
 use ottla_base::time::Instant;
-use ottla_client::internal::create_topic_request;
+use ottla_client::topic_creation::create_topic_request;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;

@@ -105,7 +105,7 @@ pub(super) async fn start(
         .inputs()
         .iter()
         .any(|(topic, _)| context.catalog.is_out_of_order(topic));
-    ottla_sql::internal::follow_topics(&mut query, is_out_of_order);
+    query.follow_topics(is_out_of_order);
 
     let push = PushTask {
         query,

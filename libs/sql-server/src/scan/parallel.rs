@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ottla_kafka::Config;
 use ottla_link::panics::{contain, contain_future};
 use ottla_sql::bounded::{Batch, Worker};
-use ottla_sql::internal::read_batches;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 
@@ -128,12 +127,12 @@ impl Task {
         {
             let mut worker = self.worker.clone();
             others.push(spawn_blocking(move || {
-                contain(|| read_batches(&mut worker, &polled))
+                contain(|| worker.read_batches(&polled))
             }));
         }
 
         let polled = self.scan.next_batches().await?;
-        let last = polled.map(|polled| block_in_place(|| read_batches(&mut self.worker, &polled)));
+        let last = polled.map(|polled| block_in_place(|| self.worker.read_batches(&polled)));
 
         let mut batches = Vec::new();
         for other in others {

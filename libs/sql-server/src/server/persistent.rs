@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use ottla_base::backoff::Backoff;
 use ottla_base::tree::IntoTree as _;
 use ottla_kafka::ErrorCode;
-use ottla_link::internal::spawn;
 use ottla_link::panics::{contain, failpoint};
 use ottla_link::process::{now_ms, warn_once};
+use ottla_link::tasks::spawn;
 use ottla_part::Metrics;
 use ottla_sql::catalog::PersistentQuery;
 use ottla_sql::run::{Incident, Materialization};
@@ -514,7 +514,7 @@ fn upstream_of(server: &Server, query: &PersistentQuery) -> Vec<Stage> {
 /// advice to recreate the query, since a query's plan is fixed to the partition counts at its
 /// creation.
 fn error_with_advice(error: &ottla_streams::Error) -> String {
-    if !ottla_streams::internal::is_partition_mismatch(error) {
+    if !error.is_partition_mismatch() {
         return error.to_string();
     }
     format!(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_schema::internal::RowDecoder;
+use ottla_schema::json::RowDecoder;
 
 use super::input::RecordSemantics;
 use crate::catalog::{Role, Source};

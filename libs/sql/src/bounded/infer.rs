@@ -30,7 +30,6 @@ pub fn infer(
 /// Infers the columns and formats of a stream on `topic` from sample records, including their
 /// headers. With `has_logical_types` (`ottla.sql.logical.types`), times and decimals get their own
 /// SQL types instead of the underlying numbers and bytes.
-#[doc(hidden)]
 pub fn infer_from<'a>(
     topic: &str,
     records: impl Iterator<Item = RawRecord<'a>>,

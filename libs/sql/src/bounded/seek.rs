@@ -10,7 +10,6 @@ use crate::syntax::{Comparison, Expr, ExprKind, SourceKind};
 /// and a start time. Reading more leaves the result unchanged. A table is always read to its end,
 /// since its latest records determine its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scan {
     /// The position among the inputs.
     pub input: usize,

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_client::ConsumerRecord;
-use ottla_client::internal::OpenBatch;
-use ottla_schema::internal::RowDecoder;
+use ottla_client::consumer::OpenBatch;
+use ottla_schema::json::RowDecoder;
 
 use super::Plan;
 use super::decoder::Decoder;
@@ -34,7 +34,6 @@ pub struct Worker {
 
 /// A hint that the query needs only a scan's newest rows, by timestamp or by offset.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Newest {
     /// The number of rows needed: `OFFSET` plus `LIMIT`.
     pub count: usize,
@@ -81,7 +80,6 @@ struct BatchBuilder<'a> {
 impl Plan {
     /// Creates a worker that can decode and filter records of the current scan on another thread.
     /// Returns `None` if the plan must read all its input itself.
-    #[doc(hidden)]
     pub fn worker(&self) -> Option<Worker> {
         let reader = &self.readers[self.scans.get(self.scanning)?.input];
         if reader
@@ -108,7 +106,6 @@ impl Plan {
     /// Feeds the next item of `batch` to the query, like [`Plan::push`] but for input that a worker
     /// has already prepared. Returns false if the batch is empty. The batches of one partition must
     /// arrive in order.
-    #[doc(hidden)]
     pub fn push_next(&mut self, batch: &mut Batch) -> Result<bool> {
         self.report.records += std::mem::take(&mut batch.records);
         let Some(item) = batch.items.pop_front() else {
@@ -153,7 +150,8 @@ impl Worker {
         builder.batch
     }
 
-    pub(crate) fn read_batches(&mut self, batches: &[OpenBatch]) -> Batch {
+    /// Reads like [`Self::read`], from records that are still in their Kafka batches.
+    pub fn read_batches(&mut self, batches: &[OpenBatch]) -> Batch {
         let mut builder = self.builder();
         builder.json = builder.decoder.row_decoder();
         for batch in batches {

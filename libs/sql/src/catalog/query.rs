@@ -21,7 +21,6 @@ const CLOCK_MARGIN_MS: i64 = 60_000;
 
 /// A query that runs until it is terminated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PersistentQuery {
     /// The query's id, such as `CSAS_ORDERS_3`.
     pub id: String,
@@ -37,7 +36,6 @@ pub struct PersistentQuery {
     pub owner: Option<String>,
     /// Whether the query may decode only the schemas of its topics' subjects, because its owner
     /// lacks permission to see all schemas.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restricted: bool,
     /// Changes when the query is replaced.
@@ -83,7 +81,6 @@ pub(crate) enum Purpose {
 
 /// The answer to `EXPLAIN`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Explanation {
     /// Whether the result is a stream or a table.
     pub kind: SourceKind,
@@ -104,7 +101,6 @@ pub struct Explanation {
 impl PersistentQuery {
     /// Returns whether the query writes to a sink topic. The query behind a `SOURCE TABLE` does
     /// not: it only fills state stores.
-    #[doc(hidden)]
     pub fn writes_sink(&self) -> bool {
         self.purpose != Purpose::Keep
     }
@@ -128,7 +124,6 @@ impl PersistentQuery {
     /// Tells whether this persistent query's state stores can answer `query`. Returns false if
     /// `query` may need windows that have expired from the stores. Also returns false for a
     /// persistent query with `EMIT FINAL`, whose stores include windows not yet emitted.
-    #[doc(hidden)]
     pub fn has_rows_for(&self, query: &Query, now_ms: i64) -> bool {
         let Some((window, is_final)) = self.window() else {
             return true;
@@ -143,7 +138,6 @@ impl PersistentQuery {
     /// Returns the source topics in which the query could lose its position if its consumer group's
     /// offsets expire, because no backup of them may exist. Each topic is paired with its partition
     /// count from when the query was created.
-    #[doc(hidden)]
     pub fn topics_with_unsaved_offsets(&self) -> Vec<(&str, i32)> {
         let is_from_start = self.settings.get("auto.offset.reset") == Some("earliest");
         let is_unsaved = |source: &Source| {
@@ -163,7 +157,6 @@ impl PersistentQuery {
 
     /// Tells whether the query aggregates with `EMIT FINAL`, so that its table has only closed
     /// windows.
-    #[doc(hidden)]
     pub fn emits_final(&self) -> bool {
         self.window().is_some_and(|(_, is_final)| is_final)
     }

@@ -126,7 +126,6 @@ impl Settings {
     }
 
     /// Checks whether sessions inherit this key's value from the server's configuration file.
-    #[doc(hidden)]
     pub fn is_inherited(key: &str) -> bool {
         Self::keys().any(|known| known == normalize_key(key))
     }
@@ -199,7 +198,6 @@ impl Settings {
 
     /// Returns whether joins are set to use a table's current rows instead of those at the event's
     /// time.
-    #[doc(hidden)]
     pub fn joins_current_rows(&self) -> bool {
         self.get(TABLE_ROWS) == Some("current")
     }

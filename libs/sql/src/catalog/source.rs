@@ -19,7 +19,6 @@ pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["WINDOWSTART", "WINDOWEND"];
 
 /// A stream or table in SQL: a name for a topic, with the columns and formats of its records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Source {
     /// The name, in upper case unless it was quoted.
     pub name: String,
@@ -59,7 +58,6 @@ pub struct Source {
 
 /// A column of a stream or table: its name, its type and the part of a record that holds it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Column {
     /// The name, in upper case unless it was quoted.
     pub name: String,
@@ -85,7 +83,6 @@ pub enum Role {
 /// The window type of a windowed key. A key stores the window's start, and for a session its end
 /// too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "named as in SQL")]
 pub enum SourceWindow {
     Tumbling { size_ms: i64 },
     Hopping { size_ms: i64 },
@@ -95,7 +92,6 @@ pub enum SourceWindow {
 /// The column from which a source takes its records' timestamps, as set by `TIMESTAMP` and
 /// `TIMESTAMP_FORMAT` in its `WITH` clause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TimestampColumn {
     /// The name of a column.
     pub column: String,
@@ -161,7 +157,6 @@ impl Source {
 
     /// Adds each of the pseudocolumns `ROWVAL`, `ROWBYTES` and `ROWHEADERS` to the source if
     /// `query` refers to it.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_query(self, query: &Query) -> Self {
         self.for_block(query, |name| query.names(name))
@@ -203,7 +198,6 @@ impl Source {
     /// Returns the column names and types to show to PostgreSQL clients. A name inferred from a
     /// topic keeps the spelling that it has in the records. A name declared without quotes becomes
     /// lower case.
-    #[doc(hidden)]
     pub fn postgres_columns(&self) -> Vec<(String, Type)> {
         fn respelt(ty: &Type, written: Option<&Type>) -> Type {
             match (ty, written) {
@@ -272,7 +266,6 @@ impl Source {
 
     /// Returns the columns that have grown since `earlier`, a previous schema inferred from the
     /// same topic's records. A column has grown if it is new, has a wider type or has new map keys.
-    #[doc(hidden)]
     pub fn columns_wider_than<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Column> {
         let guesses = self.observed.as_ref().zip(earlier.observed.as_ref());
         self.columns.iter().filter(move |column| {
@@ -426,7 +419,6 @@ impl SourceWindow {
 
     /// Returns the size in bytes of the window timestamps that end a serialised windowed key: 16
     /// for a session window, and otherwise 8.
-    #[doc(hidden)]
     pub fn bytes(self) -> usize {
         if self == Self::Session { 16 } else { 8 }
     }

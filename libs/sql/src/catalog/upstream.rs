@@ -12,7 +12,6 @@ impl Catalog {
     /// Returns the subtopologies that `query` must wait for, the furthest upstream first. They
     /// belong to the queries whose output it reads, directly or indirectly. Queries in a cycle with
     /// `query` are left out, to avoid a deadlock.
-    #[doc(hidden)]
     pub fn upstream_of(&self, query: &PersistentQuery, service_id: &str) -> Vec<Stage> {
         let is_in_cycle = |writer: &PersistentQuery| {
             self.upstream_queries(writer)
@@ -41,7 +40,6 @@ impl Catalog {
 
     /// Lists the subtopologies of all queries that feed `topic`, directly or through other queries.
     /// Each is paired with its query's id. Upstream subtopologies come first.
-    #[doc(hidden)]
     pub fn stages_before(&self, topic: &str, service_id: &str) -> Vec<(String, Stage)> {
         let mut all = Vec::new();
         for last in self.writers_of_topic(topic) {
@@ -54,7 +52,6 @@ impl Catalog {
     }
 
     /// Tells whether a persistent query writes a topic.
-    #[doc(hidden)]
     pub fn has_writer(&self, topic: &str) -> bool {
         self.writers_of_topic(topic).next().is_some()
     }
@@ -66,7 +63,6 @@ impl Catalog {
 
     /// Tells whether persistent queries may have written the topic's records out of timestamp
     /// order.
-    #[doc(hidden)]
     pub fn is_out_of_order(&self, topic: &str) -> bool {
         let is_mixed = |topic: &str| {
             self.former_sinks.get(topic) == Some(&SourceKind::Stream)
@@ -87,7 +83,6 @@ impl Catalog {
     /// Tells whether a query must emit every update of its table, instead of merging updates in its
     /// cache. A downstream stream-table join needs them all if it looks up rows as of each event's
     /// time. An explicit cache size in the query's settings overrides this and gives false.
-    #[doc(hidden)]
     pub fn needs_every_change(&self, query: &PersistentQuery) -> bool {
         let joins_by_time = |reader: &&PersistentQuery| {
             let has = |kind| reader.sources.iter().any(|source| source.kind == kind);
@@ -145,14 +140,12 @@ impl PersistentQuery {
     /// Tells whether a push query that joins this query's output table must wait for this query to
     /// catch up. It must, unless this query is paused and the push query's `settings` join against
     /// current rows rather than rows at the event's time.
-    #[doc(hidden)]
     pub fn is_awaited_with(&self, settings: &Settings) -> bool {
         !(self.is_paused && settings.joins_current_rows())
     }
 
     /// Builds the message that tells a user why their push query is waiting: it joins a table
     /// written by this persistent query, which is paused or behind.
-    #[doc(hidden)]
     pub fn waiting_notice(&self) -> String {
         let id = &self.id;
         if self.is_paused {

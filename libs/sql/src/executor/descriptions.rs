@@ -4,10 +4,10 @@ use serde_json::{Value as Json, json};
 
 use super::{Executor, Found, Host, Permission};
 use crate::Error;
+use crate::Notice;
 use crate::bounded::Options;
 use crate::catalog::{Column, PersistentQuery, Role, Source};
 use crate::entity::{self, explained, fields};
-use crate::internal::Notice;
 use crate::syntax::{Name, Select, SourceKind, Statement};
 
 impl<H: Host> Executor<'_, H> {

@@ -60,7 +60,6 @@ impl Column {
 /// The options that decide how SQL expressions behave, such as whether they follow standard SQL,
 /// PostgreSQL or ksqlDB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rules {
     /// Whether standard SQL's rules for NULL, overflow and mixed types apply instead of ksqlDB's,
     /// and names ignore case. True in bounded queries.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_schema::DataError;
-use ottla_schema::internal::RowDecoder;
+use ottla_schema::json::RowDecoder;
 use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
 use ottla_schema::topic::{self, Headers};
 
@@ -20,7 +20,6 @@ use crate::{Error, Result, Type, Value};
 
 /// A borrowed Kafka record whose key and value have not been decoded yet.
 #[derive(Clone, Copy, Debug, Default)]
-#[allow(missing_docs, reason = "named as in Kafka")]
 pub struct RawRecord<'a> {
     pub partition: i32,
     pub offset: i64,
@@ -32,7 +31,6 @@ pub struct RawRecord<'a> {
 
 /// A decoded record's metadata, such as its timestamp, its window and whether it is a tombstone.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Reading {
     /// Whether the record's value is null. The row's value columns are then NULL.
     pub is_tombstone: bool,
@@ -50,7 +48,6 @@ pub struct Reading {
 
 /// The reason why a record could not be decoded into a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReadError {
     /// Whether the error is in the key.
     pub is_key: bool,

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ottla_schema::internal::RowDecoder;
 use ottla_schema::json::Decoder;
+use ottla_schema::json::RowDecoder;
 use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Origin};
 use ottla_schema::{DataError, Schema};
 

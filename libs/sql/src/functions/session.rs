@@ -12,7 +12,6 @@ use crate::{Label, Value};
 /// The details of a client's session that SQL functions can read in a bounded query: the user, the
 /// variables and the visible tables.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SessionFacts {
     /// The name of the user.
     pub user: String,

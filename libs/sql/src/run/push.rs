@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_client::ConsumerRecord;
-use ottla_streams::internal::{self, LiveInput};
+use ottla_streams::LiveInput;
 use ottla_streams::{Decoder, Lookahead, Serde, StreamsConfig, Topology, TopologyTest, is_ahead};
 
 use super::aggregation::{DAY_MS, grace_ms};
@@ -51,7 +51,6 @@ pub struct PushQuery {
 
 /// A timestamp extractor for a push query's input records. The query merges its input partitions in
 /// the order of the extracted event times.
-#[doc(hidden)]
 pub struct Clock {
     /// The reader of each input, with its topic and whether it is a table.
     inlets: Vec<(String, bool, SourceDecoder)>,
@@ -63,7 +62,6 @@ pub struct Clock {
 
 /// A result row of a push query, or the tombstone for a row that was deleted from a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Change {
     /// The value of each column.
     pub values: Vec<Value>,
@@ -150,7 +148,6 @@ impl PushQuery {
 
     /// Returns the query's timestamp extractor. The caller must feed the input records in the order
     /// of the event times that it gives.
-    #[doc(hidden)]
     pub fn clock(&self) -> Arc<Clock> {
         Arc::clone(&self.clock)
     }
@@ -181,7 +178,6 @@ impl PushQuery {
     /// [`Clock::lookahead`], is the timestamp used to order it among other records. It equals
     /// `time` unless the record is an outlier, far ahead of the records after it; then it is
     /// earlier.
-    #[doc(hidden)]
     pub fn feed_placed(&mut self, record: ConsumerRecord, time: i64, place: i64) -> Result<()> {
         self.task.set_wall_clock((self.environment.now_ms)());
         if !self.clock.read_ahead.is_empty() {
@@ -191,25 +187,18 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Does nothing. It stays for released programs.
-    #[doc(hidden)]
-    pub fn note_gap(&mut self, _topic: &str) {}
-
     /// Declares that [`Self::end_backlog`] is called whenever the topics are read to their ends.
-    pub(crate) fn follow_topics(&mut self, is_out_of_order: bool) {
-        internal::follow(
-            &mut self.task,
-            LiveInput {
-                is_out_of_order,
-                keeps_caches: true,
-            },
-        );
+    /// `is_out_of_order` says that queries write one of them in no order of time.
+    pub fn follow_topics(&mut self, is_out_of_order: bool) {
+        self.task.follow(LiveInput {
+            is_out_of_order,
+            keeps_caches: true,
+        });
     }
 
     /// Tells the query that it has caught up with all its input topics, so that more windows can
     /// close. While it catches up, timestamps far ahead of the other records do not advance stream
     /// time. Stream time now moves to the highest of them.
-    #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
         self.task.set_wall_clock((self.environment.now_ms)());
         let outcome = self.task.end_backlog();

@@ -271,7 +271,6 @@ impl Lookup {
 
     /// Serialises the keys that the query looks up, as they are written in the table's topic but
     /// without window bounds. Returns `None` if the whole table must be scanned.
-    #[doc(hidden)]
     pub fn topic_keys(&self, table: &Source) -> Option<Vec<Vec<u8>>> {
         let writer = RowWriter::new(table).ok()?;
         let written = |key: &Key| {

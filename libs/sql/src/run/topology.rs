@@ -34,14 +34,12 @@ pub(super) const RECORD_BYTES_MAX: usize = EXPLODED_BYTES_MAX + 2 * ROW_BYTES_MA
 
 /// A persistent query, ready to be run by Streams.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Job {
     /// The query's processors and stores.
     pub topology: Topology,
     /// Access to the rows of the query's table.
     pub table: Option<Materialization>,
     /// Numbers the evaluations. Forks of its threads share it, so a simulation has to rewind it.
-    #[doc(hidden)]
     pub sequence: Arc<AtomicI64>,
     pub(super) made_bytes: Arc<AtomicUsize>,
 }
@@ -92,7 +90,7 @@ impl Job {
                     .named("Route")
                     .select_key(move |key, _| key.clone().with_partition_hash(Some(&router)));
                 result = if query.orders_only_backlog {
-                    ottla_streams::internal::merge_backlog_by_time(&routed, "Order", partitions)
+                    routed.merge_backlog_by_time("Order", partitions)
                 } else {
                     routed.merge_by_time("Order", partitions)
                 };
@@ -120,7 +118,7 @@ impl Job {
         }
 
         if query.purpose == Purpose::Keep {
-            ottla_streams::internal::declare_only_stores(&mut topology);
+            topology.declare_only_stores();
         }
         if let Some(&widest) = query.partitions.iter().max() {
             topology.fix_partitions(widest);

@@ -1,5 +1,4 @@
 //! The tree of an expression.
-#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
 
 use bigdecimal::BigDecimal;
 

@@ -1,5 +1,4 @@
 //! The tree of a `SELECT`.
-#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
 
 use super::{Expr, ExprKind, Name};
 use crate::{Error, Result, Span};
@@ -153,7 +152,6 @@ impl Query {
     }
 
     /// Tells whether the query refers to a column or field named `wanted`, ignoring case.
-    #[doc(hidden)]
     pub fn names(&self, wanted: &str) -> bool {
         self.clone()
             .expressions_mut()
@@ -162,7 +160,6 @@ impl Query {
 
     /// Tells whether the query uses a column such as `ROWOFFSET`, which only the Kafka records
     /// have. A table's state store cannot answer such a query.
-    #[doc(hidden)]
     pub fn needs_records(&self) -> bool {
         RECORD_COLUMNS.iter().any(|name| self.names(name))
     }

@@ -9,7 +9,6 @@ use crate::{Error, Result};
 
 /// A statement of a script, without the comments before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Piece<'a> {
     /// The statement's text, including its semicolon.
     pub text: &'a str,

@@ -9,7 +9,6 @@ use crate::{Result, Type};
 
 /// The SQL dialect of a bounded query, which decides its names, errors and function semantics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dialect {
     /// ksqlDB's dialect.
     #[default]

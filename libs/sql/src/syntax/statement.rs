@@ -1,5 +1,4 @@
 //! The tree of a statement.
-#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
 
 use super::{Expr, Literal, Name, Query};
 use crate::{Span, Type};

@@ -8,7 +8,6 @@ use super::{MAX_PRECISION, Type};
 /// A special SQL type that ksqlDB lacks, such as `JSON` or `INTERVAL`. Its values are stored as
 /// those of its [base](Type::base) type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Label {
     /// `INTERVAL`, which has no base type: see `values::Interval`.
     Interval,
@@ -74,7 +73,6 @@ impl Label {
 
 impl Type {
     /// PostgreSQL's `NUMERIC` without a precision: each value has a scale of its own.
-    #[doc(hidden)]
     pub const NUMERIC: Type = Type::Decimal {
         precision: 0,
         scale: 0,
@@ -82,7 +80,6 @@ impl Type {
 
     /// Identifies an extension type that ksqlDB lacks, such as `INTERVAL` or `JSON`. Returns `None`
     /// for any of ksqlDB's own types.
-    #[doc(hidden)]
     pub fn label(&self) -> Option<Label> {
         match self {
             Type::Struct(fields)
@@ -111,7 +108,6 @@ impl Type {
 
     /// Returns the ksqlDB type in which this type's values are stored, such as `STRING` for `JSON`.
     /// ksqlDB's own types and `INTERVAL` are returned unchanged.
-    #[doc(hidden)]
     pub fn base(&self) -> &Type {
         self.label()
             .filter(|label| *label != Label::Interval)

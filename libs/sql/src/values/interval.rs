@@ -21,8 +21,6 @@ const UNITS: &[(&str, (i32, i32, i64))] = &[
 /// A length of time in months, days and microseconds. As a [`Value`] it is a struct whose first
 /// field is the total length, so that it sorts by length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(missing_docs, reason = "the fields are units")]
 pub struct Interval {
     pub months: i32,
     pub days: i32,

@@ -90,7 +90,7 @@ impl Site {
             ..WorldConfig::default()
         });
         let mut rng = Rng::from_seed(seed);
-        let mut broker = ottla_sim::workload::configured(&mut rng, &["./data"], &[]);
+        let mut broker = ottla_sim::configured(&mut rng, &["./data"], &[]);
         let short = Arc::make_mut(&mut broker);
         short.offsets_retention_minutes = 1;
         short.offsets_retention_check_interval_ms = 2_000;

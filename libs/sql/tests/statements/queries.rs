@@ -9,7 +9,6 @@ use ottla_schema::registry::{self, Definition, MemoryRegistry, Registered, Regis
 use ottla_schema::wire::SchemaId;
 use ottla_sql::Value;
 use ottla_sql::format::RowReader;
-use ottla_sql::internal::follow_topics;
 use ottla_sql::run::{Incident, Inserter, Lookup, Materialization, PushQuery};
 use ottla_streams::{Record, TopologyTest};
 
@@ -414,7 +413,7 @@ fn a_push_query_with_a_set_cache_gives_one_row_for_what_it_has_read() {
             &session,
             "SELECT COUNT(*) FROM sales GROUP BY item EMIT CHANGES",
         );
-        follow_topics(&mut push, false);
+        push.follow_topics(false);
         (0..3).for_each(|_| {
             push.feed(record(
                 &session,
@@ -449,7 +448,7 @@ fn final_counts(is_out_of_order: bool, lists: &[&[i64]]) -> (Vec<ottla_sql::Valu
         &session,
         &format!("SELECT COUNT(*) FROM sales {window} GROUP BY item EMIT FINAL"),
     );
-    follow_topics(&mut push, is_out_of_order);
+    push.follow_topics(is_out_of_order);
 
     for minutes in lists {
         for minute in *minutes {

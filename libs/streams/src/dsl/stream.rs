@@ -324,14 +324,16 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.merge_in_order(name, partitions, false)
     }
 
+    /// Repartitions the stream and merges a backlog by time, as [`Self::merge_by_time`] does. Once
+    /// it has caught up, it passes each record on at once.
+    #[doc(hidden)]
+    pub fn merge_backlog_by_time(&self, name: &str, partitions: i32) -> Self {
+        self.merge_in_order(name, partitions, true)
+    }
+
     /// Adds the merge of [`Self::merge_by_time`]. With `orders_only_backlog`, it passes each record
     /// on at once while it is caught up.
-    pub(crate) fn merge_in_order(
-        &self,
-        name: &str,
-        partitions: i32,
-        orders_only_backlog: bool,
-    ) -> Self {
+    fn merge_in_order(&self, name: &str, partitions: i32, orders_only_backlog: bool) -> Self {
         let [sink, topic, source] =
             ["sink", "repartition", "source"].map(|suffix| format!("{name}-{suffix}"));
         let merged = self

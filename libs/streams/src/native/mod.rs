@@ -175,10 +175,11 @@ impl KafkaStreams {
     }
 
     /// Returns the reasons why this instance's threads or tasks are waiting.
-    pub(crate) fn waits(&self) -> Vec<crate::internal::Wait> {
+    #[doc(hidden)]
+    pub fn waits(&self) -> Vec<crate::Wait> {
         self.workers
             .iter()
-            .flat_map(|worker| crate::internal::waits_of_thread(&worker.lock()))
+            .flat_map(|worker| worker.lock().waits())
             .collect()
     }
 

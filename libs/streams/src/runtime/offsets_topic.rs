@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_client::Destination;
-use ottla_client::internal::{CreationResult, create_topic_request};
+use ottla_client::topic_creation::{CreationResult, create_topic_request};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::{Admin, Call, Partition};

@@ -8,7 +8,6 @@ use super::StreamThread;
 const STALL_MS_MIN: i64 = 5_000;
 
 /// A reason why records wait.
-// Exhaustive: it is no API, and SQL must describe each reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
     /// The application with this group feeds an input, and has not committed all of its own input.
@@ -21,7 +20,8 @@ pub enum Wait {
 
 impl StreamThread {
     /// Returns the reasons why the thread or its tasks are waiting.
-    pub(crate) fn waits(&self) -> Vec<Wait> {
+    #[doc(hidden)]
+    pub fn waits(&self) -> Vec<Wait> {
         let reasons = [
             &self.admin.obstacle,
             &self.member.obstacle,

@@ -162,6 +162,12 @@ impl Topology {
         self.table_topics.push(topic.to_owned());
     }
 
+    /// Declares that the changes of the tables reach no one, whatever nodes follow them.
+    #[doc(hidden)]
+    pub fn declare_only_stores(&mut self) {
+        self.only_fills_stores = true;
+    }
+
     /// Adds a node below `parents` and returns its id. A duplicate name or a missing parent is
     /// reported when the application starts.
     pub(crate) fn add(&mut self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {

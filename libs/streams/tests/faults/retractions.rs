@@ -60,7 +60,7 @@ impl Site {
     ) -> Self {
         let mut world = World::new(WorldConfig::default());
         let mut rng = Rng::from_seed(1);
-        let mut broker = ottla_sim::workload::configured(&mut rng, &["./data"], &[]);
+        let mut broker = ottla_sim::configured(&mut rng, &["./data"], &[]);
         let config = Arc::make_mut(&mut broker);
         config.num_partitions = 1;
         config.transaction_state_log_num_partitions = 2;

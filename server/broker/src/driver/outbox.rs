@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
+use ottla_node::CloseCause;
 use ottla_node::broker::connection::LOGIN_FAILED;
-use ottla_node::internal::CloseCause;
 use ottla_node::machine::{Chunk, Frame};
 use rustix::io::Errno;
 use tokio::io::Interest;
@@ -41,7 +41,6 @@ pub trait Outbox: Send + Sync + Debug {
     /// Closes the connection once all queued frames have been sent.
     fn close(&self, reason: &str);
     /// Closes the connection like [`Outbox::close`]. A transport may treat some causes specially.
-    #[doc(hidden)]
     fn close_for(&self, _cause: &CloseCause, reason: &str) {
         self.close(reason);
     }

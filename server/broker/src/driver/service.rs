@@ -58,7 +58,6 @@ pub trait Session: Send + Sync {
     /// Offers the session several request frames that arrived together, so that it can handle them
     /// in one go. It must take at least the first, which is all that the default does. The caller
     /// deals with those left in `frames`.
-    #[doc(hidden)]
     fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
         frames.take(1).for_each(|frame| self.received(frame));
     }

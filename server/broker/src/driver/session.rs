@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::network::Target;
+use ottla_node::CloseCause;
 use ottla_node::broker::quotas::ConnectionLimits;
 use ottla_node::broker::stall::CLOSE_REASON;
 use ottla_node::broker::{
     Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router,
 };
-use ottla_node::internal::CloseCause;
 use tokio::sync::Notify;
 
 use super::Driver;

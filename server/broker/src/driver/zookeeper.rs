@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
+use ottla_node::CloseCause;
 use ottla_node::broker::Message;
 use ottla_node::config::zookeeper::{TOOLS_CLIENT_ID, TOOLS_LISTENER};
-use ottla_node::internal::CloseCause;
 use ottla_node::machine::Frame;
 use ottla_node::zookeeper::ZooKeeperEvent;
 use ottla_protocol::{Decoder, decode_request_header};

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use ottla_http::Bodies;
 use ottla_link::http_client::exchange;
-use ottla_link::internal::spawn;
+use ottla_link::tasks::spawn;
 use ottla_node::security::Keys;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};

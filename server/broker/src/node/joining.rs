@@ -386,7 +386,6 @@ pub(super) fn warn_of_unlisted_controllers(config: &BrokerConfig, image: &Metada
 /// Refuses to format an empty disk with `--standalone` while the other controllers have a leader,
 /// since that would begin a second cluster. Start scripts often format the first node this way
 /// every time, even after its disk was replaced.
-#[doc(hidden)]
 pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     if Path::new(&config.metadata_log_dir)
         .join(META_PROPERTIES)

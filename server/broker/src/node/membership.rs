@@ -18,13 +18,11 @@ const PORT_DISTANCE: u16 = 10_000;
 const CONFIRMATION: Duration = Duration::from_secs(3);
 
 /// An empty file in the directory of a removed node, which `--join` then does not choose.
-#[doc(hidden)]
 pub const REMOVED_FILE: &str = "ottla-removed-v1";
 
 /// Derives a listener for a controller that has none configured. It copies the inter-broker
 /// listener, found in `among`, with a different port. Only a plaintext listener is derived, so the
 /// result is `None` if the inter-broker listener has TLS or SASL.
-#[doc(hidden)]
 pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
     let name = config.controller_listener_names.first()?;
     let beside = among

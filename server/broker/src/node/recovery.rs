@@ -20,7 +20,6 @@ use crate::store::{Durable as _, FileStore};
 
 /// The command-line options of `ottla recover`.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     pub executes: bool,
     pub lost: Option<Vec<i32>>,

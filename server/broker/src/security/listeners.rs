@@ -196,7 +196,6 @@ fn listener_keys(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
 
 /// Adds the names and passwords of the services that `ottla up` starts to the SASL/PLAIN users.
 /// Call it once, before the node starts.
-#[doc(hidden)]
 pub fn add_plain_users(users: Vec<(String, String)>) {
     _ = PLAIN_USERS.set(users);
 }

@@ -73,12 +73,6 @@ impl Security {
         Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the listeners' current TLS and SASL settings.
-    #[doc(hidden)]
-    pub fn doors(&self) -> Arc<SecuritySettings> {
-        self.settings()
-    }
-
     /// Returns the node's startup configuration, with its listeners replaced by those that are open
     /// now.
     pub(crate) fn current_config(&self) -> Arc<BrokerConfig> {

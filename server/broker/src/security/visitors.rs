@@ -246,7 +246,7 @@ impl AdmittedClient {
     /// Returns when the client's credentials must be checked again, or `None` if the login has no
     /// time limit.
     fn next_credential_check(&self) -> Option<Timestamp> {
-        let doors = self.security.doors();
+        let doors = self.security.settings();
         let checked_at = self.login.as_ref()?.checked_at;
         let realm = doors.of(&doors.front).realm.as_ref()?;
         let lifetime_ms =

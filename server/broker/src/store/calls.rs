@@ -8,7 +8,6 @@ use std::thread::Thread;
 /// Per-disk counters of the file operations that one state machine or sync thread has begun and
 /// finished. The watchdog reads them to detect a hung disk.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Calls {
     disks: Box<[Counters]>,
     observer: Arc<WatchdogHandle>,

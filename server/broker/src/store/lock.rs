@@ -21,7 +21,6 @@ pub struct DirectoryLocks {
 impl DirectoryLocks {
     /// Locks the usable log directories of a starting node. A directory that has no lock file yet
     /// is left untouched until the startup checks have passed.
-    #[doc(hidden)]
     pub fn for_start(config: &BrokerConfig) -> Result<Self, String> {
         let take =
             |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
@@ -32,7 +31,6 @@ impl DirectoryLocks {
 
     /// Locks all of a node's storage directories for formatting. Missing lock files are created
     /// only after the format's checks have passed, so that a refused format leaves nothing behind.
-    #[doc(hidden)]
     pub fn for_format(config: &BrokerConfig, options: &FormatOptions) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take(directories.iter().map(String::as_str));
         Self::for_node(config, take, || {
@@ -102,7 +100,6 @@ impl DirectoryLocks {
 
 /// Replaces `metadata.log.dir` with an entry of `log.dirs`, if the two paths lead to the same
 /// directory.
-#[doc(hidden)]
 pub fn unify_metadata_dir(config: &mut BrokerConfig) {
     if let Some(alias) = config
         .log_dirs

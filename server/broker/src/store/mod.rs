@@ -29,7 +29,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-#[doc(hidden)]
 pub use calls::Calls;
 pub(crate) use calls::WatchdogHandle;
 use error::store_error;
@@ -100,14 +99,12 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
 
     /// Returns the total time spent appending to files through this store handle, or zero if the
     /// store does not measure it.
-    #[doc(hidden)]
     fn appending(&self) -> Duration {
         Duration::ZERO
     }
 
     /// Returns a clone of the store that counts its file operations in `Calls`, so that a watchdog
     /// can detect a hung disk. The default implementation counts nothing.
-    #[doc(hidden)]
     fn counting(&self, _calls: Arc<Calls>) -> Self {
         self.clone()
     }

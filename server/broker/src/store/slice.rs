@@ -147,7 +147,6 @@ impl std::fmt::Debug for Slice {
 
 /// The slice holds this descriptor from then on, outside the store's bound. Panics if the file
 /// cannot be opened.
-#[doc(hidden)]
 impl AsFd for Slice {
     fn as_fd(&self) -> BorrowedFd<'_> {
         let open = || {

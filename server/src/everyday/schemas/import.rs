@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ottla_import::internal::{Lookup, Schemas};
+use ottla_import::schemas::{Lookup, Schemas};
 use ottla_schema::Format;
 use ottla_schema::registry::{Definition, HttpRegistry, Registry as _};
 

@@ -7,8 +7,8 @@ mod requests;
 
 use std::collections::BTreeMap;
 
-use ottla_core::broker::api;
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
+use ottla_node::broker::api;
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_core::rng::Rng;
+use ottla_base::rng::Rng;
 use ottla_protocol::{ApiKey, Field, Kind, MessageSpec, Mut, Ref, Struct, Uuid, registry};
 use ottla_tests::batch::Batch;
 

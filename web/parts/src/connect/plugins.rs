@@ -8,9 +8,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ottla_base::tree::IntoTree as _;
-use ottla_connect::host::{InlineHost, InstanceId};
-use ottla_connect::internal::{HostCommand, HostEvent, InlineHostExt as _};
-use ottla_connect::{Catalogue, Properties};
+use ottla_connect_api::host::{Command, Event, InlineHost, InstanceId};
+use ottla_connect_api::{Catalogue, Properties};
 use ottla_playground::parts::{FILES_BYTES_MAX, Files, absolute};
 
 use crate::locked;
@@ -26,7 +25,7 @@ pub(super) struct PluginHost {
 /// An input to a simulated Connect worker's connectors and tasks: a command, a tick that runs the
 /// work that is due, or changes to the playground's files.
 pub(super) enum Input {
-    Command(i64, InstanceId, HostCommand),
+    Command(i64, InstanceId, Command),
     /// One round of the work that is due at this time.
     Work(i64),
     Files(Vec<Change>),
@@ -35,7 +34,7 @@ pub(super) enum Input {
 /// The result of one step of a simulated Connect worker's connectors and tasks: their events, the
 /// text that they wrote, and when they must next run.
 pub(super) struct Output {
-    pub(super) events: Vec<(InstanceId, HostEvent)>,
+    pub(super) events: Vec<(InstanceId, Event)>,
     /// By path; `None` is standard output.
     pub(super) written: Vec<(Option<String>, String)>,
     pub(super) deadline_ms: Option<i64>,
@@ -138,10 +137,10 @@ impl Deterministic for PluginHost {
         let mut events = Vec::new();
         match input {
             Input::Command(now_ms, id, command) => {
-                self.host.send_command(*now_ms, *id, command.clone());
+                self.host.send(*now_ms, *id, command.clone());
             }
             Input::Work(now_ms) => {
-                events.extend(std::iter::from_fn(|| self.host.poll_event(*now_ms)));
+                events.extend(std::iter::from_fn(|| self.host.poll(*now_ms)));
             }
             Input::Files(changes) => {
                 for change in changes {
@@ -212,7 +211,7 @@ impl Disk {
     }
 }
 
-impl ottla_connect::Files for Disk {
+impl ottla_connect_api::Files for Disk {
     fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
         if locked(&self.state)
             .files

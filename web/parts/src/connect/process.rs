@@ -7,12 +7,11 @@ use ottla_auth::properties::parse_properties;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::LinkEffect;
-use ottla_connect::Catalogue;
-use ottla_connect::internal::{WorkerEffect, WorkerExt as _};
 use ottla_connect::worker::{
     Effect, Input, JobOverview, Mode, Request, Response, Settings, Surroundings, Unreachable,
     Worker,
 };
+use ottla_connect_api::Catalogue;
 use ottla_playground::parts::{Command, Process, absolute};
 use ottla_tools::{Exit, ToolCx, ToolEvent};
 
@@ -197,7 +196,7 @@ impl WorkerProcess {
         } = self.plugins.apply(input);
         self.plugins_due_ms = deadline_ms;
         for (id, event) in events {
-            self.worker.handle_plugin_event(cx.now, id, event);
+            self.worker.handle(cx.now, Input::Plugin(id, event));
         }
 
         for (path, text) in written {
@@ -210,19 +209,12 @@ impl WorkerProcess {
 
     /// Carries out one effect that the Connect worker has requested, such as a plugin command, a
     /// REST response or a write of the offset file.
-    fn perform(&mut self, cx: &mut ToolCx<'_>, effect: WorkerEffect) {
-        let effect = match effect {
-            WorkerEffect::Basic(effect) => effect,
-            WorkerEffect::Plugin(id, command) => {
-                return self.run_plugins(cx, plugins::Input::Command(cx.now.wall, id, command));
-            }
-            _ => return,
-        };
-
+    fn perform(&mut self, cx: &mut ToolCx<'_>, effect: Effect) {
         match effect {
             Effect::Link(effect) => self.links.push(effect),
-            // Commands arrive as `WorkerEffect::Plugin`.
-            Effect::Plugin(..) => {}
+            Effect::Plugin(id, command) => {
+                self.run_plugins(cx, plugins::Input::Command(cx.now.wall, id, command));
+            }
             Effect::Respond(number, response) => {
                 self.outbox.push(Outgoing::Response(number, response));
             }
@@ -309,7 +301,7 @@ impl Process for WorkerProcess {
         }
 
         log::capture_logs(cx.output, || self.worker.tick(cx.now, cx.compressors));
-        for effect in self.worker.take_worker_effects() {
+        for effect in self.worker.take_effects() {
             self.perform(cx, effect);
         }
         self.jobs = self.worker.jobs().collect();

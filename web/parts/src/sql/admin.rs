@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ottla_base::time::Instant;
 use ottla_client::admin::{AdminLoop, Call, Coordinator, Progress};
 use ottla_client::assignor::TopicPartition;
-use ottla_client::internal::CreationResult;
+use ottla_client::topic_creation::CreationResult;
 use ottla_client::{Cluster, Destination, Session, SessionConfig, Topics};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::offset_commit_request::{

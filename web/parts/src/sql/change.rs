@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_client::internal::create_topic_request;
+use ottla_client::topic_creation::create_topic_request;
 use ottla_sql::catalog::PersistentQuery;
 use ottla_sql::command::Effect;
 

@@ -203,7 +203,7 @@ impl Push {
         let plan = move || {
             let (outside, environment) = SimulatedEnvironment::environment(now_ms, seed);
             PushQuery::new(&catalog, &own, &settings, &environment).map(|mut query| {
-                ottla_sql::internal::follow_topics(&mut query, false);
+                query.follow_topics(false);
                 PushQueryTask { query, outside }
             })
         };

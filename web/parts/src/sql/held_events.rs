@@ -6,8 +6,8 @@ use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_client::ConsumerRecord;
-use ottla_sql::internal::{JoinGate, OffsetLookup};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
+use ottla_sql::{JoinGate, OffsetLookup};
 use ottla_tools::Output;
 
 use super::admin::AdminRequest;

@@ -13,7 +13,7 @@ use ottla_sql::catalog::{Catalog, PersistentQuery};
 use ottla_sql::run::{Environment, Incident, Lookup, Materialization};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
 use ottla_state_topic::{Barrier, StateTopic};
-use ottla_streams::internal::{Wait, waits_of_thread};
+use ottla_streams::Wait;
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
 use ottla_streams::{State, StreamsConfig};
@@ -252,10 +252,7 @@ impl Server {
 
         self.state.waits.clear();
         for (id, slot) in &slots {
-            let waits = slot
-                .run
-                .iter()
-                .flat_map(|run| waits_of_thread(&run.thread.0));
+            let waits = slot.run.iter().flat_map(|run| run.thread.0.waits());
             self.state
                 .waits
                 .extend(waits.map(|wait| (id.clone(), wait)));

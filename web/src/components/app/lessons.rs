@@ -10,7 +10,7 @@ use crate::components::steps::FirstSteps;
 use crate::i18n::{Lang, Text};
 use crate::infra::address::{OWN_LESSON, progress};
 use crate::lessons::{self, FIRST_STEPS, Step};
-use crate::playground::internal::{Chapter, Entry, Typed};
+use crate::playground::{Chapter, Entry, Typed};
 use crate::playground::{Lesson, LessonText, ProgressView};
 use crate::setups::Setup;
 

@@ -197,7 +197,6 @@ impl From<CompressionType> for Compression {
 }
 
 pub(super) use lz4::{is_portable as is_portable_lz4, with_valid_header as lz4_with_valid_header};
-#[doc(hidden)]
 pub use {
     gzip::decompress_with as gunzip_with, lz4::FAST_LEVEL as LZ4_FAST_LEVEL,
     lz4::compress_with as lz4_with,

@@ -167,7 +167,6 @@ pub enum Resume<S: LogStore> {
     /// The current log levels.
     Levels(Levels),
     /// The clients that have written on this node.
-    #[doc(hidden)]
     Producers(crate::metrics::producers::ProducerMeters),
     /// There is new metadata.
     Metadata,

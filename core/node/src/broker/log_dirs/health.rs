@@ -2,7 +2,6 @@
 
 use ottla_base::ids::{LogDirId, ShardId};
 use ottla_base::trace::TraceEvent;
-use ottla_log::internal::halve_reserve;
 use ottla_log::{LogStore, StoreError, reserve};
 
 use super::{Directory, LogDirState, LogDirs, ShutdownStage};
@@ -65,7 +64,7 @@ impl<S: LogStore> LogDirs<S> {
 
         directory.look_again = Some(cx.now.monotonic.plus_ms(LOOK_AGAIN_MS));
         let path = directory.path.clone();
-        match halve_reserve(cx.store, &path, self.reserve_bytes) {
+        match reserve::halve(cx.store, &path, self.reserve_bytes) {
             Ok(()) => {
                 self.set_state(cx, index, LogDirState::Full);
             }

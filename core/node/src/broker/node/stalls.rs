@@ -33,7 +33,6 @@ impl StalledShard {
 
 impl<S: LogStore> Node<S> {
     /// Simulates a slow disk: blocks every shard with a replica in `log_dir` until `until`.
-    #[doc(hidden)]
     pub fn stall(&mut self, now: Instant, log_dir: LogDirId, until: Instant) {
         let next_report = now.plus_ms(self.config.ottla_log_stall_timeout_ms);
         let stalled = StalledShard {
@@ -56,7 +55,6 @@ impl<S: LogStore> Node<S> {
     }
 
     /// Tells whether any shard is blocked on a simulated slow disk.
-    #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         !self.stalled.is_empty()
     }

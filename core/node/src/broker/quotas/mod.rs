@@ -43,7 +43,6 @@ pub enum QuotasEvent {
     /// has closed.
     Forget(ConnectionId),
     /// A shard's cleaner asks for the whole deduplication buffer, or gives it back.
-    #[doc(hidden)]
     CleanerBuffer { shard: ShardId, is_wanted: bool },
 }
 

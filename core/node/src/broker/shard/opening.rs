@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_log::internal::has_overlap;
+use ottla_log::has_overlap;
 use ottla_log::{LogStore, file_names};
 
 use super::{Shard, topic_config};

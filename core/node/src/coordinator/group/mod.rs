@@ -50,8 +50,6 @@ use std::sync::Arc;
 
 pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
-#[doc(hidden)]
-pub use consumer::topic_regex;
 pub(crate) use describe_groups::normalize_filters;
 pub use modern::{GroupKind, ModernGroup};
 use ottla_base::time::{Instant, Now, Timestamp};

@@ -198,3 +198,13 @@ pub fn left(tree: &Tree) -> Vec<String> {
 #[cfg(test)]
 #[allow(clippy::expect_used)]
 mod tests;
+
+/// Returns the path and the data of each znode in which ZooKeeper's clients see this metadata.
+pub fn znodes(metadata: &Published) -> Vec<(String, Bytes)> {
+    let changes = changes(None, metadata).into_iter();
+    let znodes = changes.filter_map(|change| match change {
+        Change::Put { path, data } => Some((path, data)),
+        Change::Remove { .. } | Change::Move { .. } => None,
+    });
+    znodes.collect()
+}

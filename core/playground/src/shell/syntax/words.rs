@@ -17,7 +17,6 @@ pub struct Word(pub Vec<Part>);
 
 /// One piece of a shell word: literal text or an expansion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Part {
     /// Text outside of quotes, in which `~`, `{1..3}` and `%NAME%` are special.
     Bare(String),

@@ -10,7 +10,6 @@ use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
-pub use regex::topic_regex;
 
 use super::modern::{
     Change, CurrentAssignment, Draft, GroupKind, JOIN_EPOCH, Member, MemberMetadata, MemberState,

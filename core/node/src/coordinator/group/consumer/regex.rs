@@ -66,23 +66,3 @@ impl Draft {
             .collect()
     }
 }
-
-/// Compiles the RE2 pattern of a topic subscription. This remains only for outside users of the
-/// crate: the node itself uses [`Re2Pattern`].
-pub fn topic_regex(text: &str) -> Result<regex_lite::Regex, String> {
-    let pattern = Re2Pattern::new(text).map_err(|error| error.to_string())?;
-    regex_lite::Regex::new(pattern.translated()).map_err(|error| error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_released_function_matches_whole_names() {
-        let regex = super::topic_regex(r"a|\Qb.c\E-[\d\s]+\b").unwrap();
-        let names = ["a", "b.c-12", "ab", "bxc-1"];
-        assert_eq!(
-            names.map(|name| regex.is_match(name)),
-            [true, true, false, false]
-        );
-    }
-}

@@ -1,18 +1,13 @@
-//! Items that only Ottla's own crates use. They are no API, and may change in any release.
+//! The reasons why a persistent query waits, in the terms of SQL.
 
 use std::fmt;
 
-use ottla_client::internal::OpenBatch;
-use ottla_streams::internal::Wait;
+use ottla_streams::Wait;
 
-use crate::bounded::{Batch, Worker};
 use crate::catalog::Catalog;
-pub use crate::join_gate::{JoinGate, OffsetLookup};
-use crate::run::PushQuery;
 
 /// The reason why a persistent query is not getting on, although it has not failed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Notice {
     /// Its records wait for the query with this id, which feeds one of its sources.
     WaitsForQuery { id: String, is_paused: bool },
@@ -70,16 +65,4 @@ impl fmt::Display for Notice {
             Self::Waits(reason) => write!(f, "Waits: {reason}"),
         }
     }
-}
-
-/// Declares that the caller follows the query's topics, and calls [`PushQuery::end_backlog`]
-/// whenever it has read them to their ends. `is_out_of_order` says that queries write one of them
-/// in no order of time.
-pub fn follow_topics(query: &mut PushQuery, is_out_of_order: bool) {
-    query.follow_topics(is_out_of_order);
-}
-
-/// Does the same as [`Worker::read`], for records that are still in their Kafka batches.
-pub fn read_batches(worker: &mut Worker, batches: &[OpenBatch]) -> Batch {
-    worker.read_batches(batches)
 }

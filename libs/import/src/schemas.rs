@@ -1,4 +1,4 @@
-//! Items that only Ottla's own crates use. They are no API, and may change in any release.
+//! The interface through which an import encodes its records in a topic's registered schemas.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;
@@ -11,7 +11,6 @@ pub static FIND_SCHEMAS: OnceLock<fn(&Lookup<'_>) -> Result<Box<dyn Schemas>, St
 
 /// The topic whose schemas are wanted, and the way to its registry.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Lookup<'a> {
     /// The client properties.
     pub keys: &'a Keys,

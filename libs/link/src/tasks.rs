@@ -1,10 +1,6 @@
-//! Items that only Ottla's own crates use. They are no API, and may change in any release.
+//! Boxed futures and tasks, which compile faster than generic ones.
 
-pub mod reachability;
-
-use std::path::Path;
 use std::pin::Pin;
-use std::{fs, io};
 
 use tokio::task::JoinHandle;
 
@@ -20,14 +16,4 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
 
 fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
     tokio::spawn(task)
-}
-
-/// Creates a default data folder, which ignores itself in Git: it may lie in a project's checkout.
-/// A folder that exists stays as it is.
-pub fn create_default_folder(path: &Path) -> io::Result<()> {
-    if path.exists() {
-        return Ok(());
-    }
-    fs::create_dir_all(path)?;
-    fs::write(path.join(".gitignore"), "*\n")
 }

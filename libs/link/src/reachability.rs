@@ -17,7 +17,6 @@ static STATE: OnceLock<Mutex<State>> = OnceLock::new();
 
 /// A broker that a client is waiting for.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Outage {
     pub target: Target,
     pub duration: Duration,
@@ -28,7 +27,6 @@ pub struct Outage {
 
 /// The way in which the last attempt to reach a broker has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// The first attempt has had no response yet.
     Silent,
