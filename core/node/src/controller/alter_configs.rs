@@ -19,7 +19,6 @@ use crate::config::{
     self, AlterOp, Alteration, BrokerConfig, ConfigError, Scope, validate_broker_configs,
     validate_client_metrics_configs, validate_group_configs, validate_topic_configs,
 };
-use crate::metadata::broker_configs::confirmation_key;
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, goals};
 use crate::remote::{METADATA_SETTINGS, METADATA_TOPIC};
 
@@ -202,7 +201,7 @@ fn alter_resource(
     };
     check_elr(image, &resource, resource_type, &alterations)?;
 
-    let mut changes = config::alter_configs(scope(resource_type), &current, &alterations)
+    let changes = config::alter_configs(scope(resource_type), &current, &alterations)
         .map_err(invalid_config)?;
     let mut after = current.clone();
     for (key, value) in &changes {
@@ -246,12 +245,13 @@ fn alter_resource(
     }
 
     if resource_type == ConfigResourceType::Broker {
-        // AlterConfigs has to repeat every key to change one, which confirms none of the others.
-        let repeats_others = replace && after != current;
-        let meant = changes
-            .iter()
-            .filter(|(key, value)| !repeats_others || current.get(key) != value.as_ref());
-        changes.extend(confirmations(meant)?);
+        // AlterConfigs has to repeat every key to change one, so only new values are checked.
+        for (key, value) in &after {
+            if config::is_of_network(key) && current.get(key) != Some(value) {
+                config::check_network_value(key, value)
+                    .map_err(|error| invalid_request(error.to_string()))?;
+            }
+        }
     }
 
     let record = |(key, value): (String, Option<String>)| {
@@ -264,28 +264,6 @@ fn alter_resource(
         .into()
     };
     Ok(changes.into_iter().map(record).collect())
-}
-
-/// Validates the changes to listeners and connection limits, and returns for each an extra change
-/// that copies its value to a hidden key. Such a setting takes effect only while it equals its
-/// copy. This keeps the values that Ottla 0.1.0 stored but never applied from locking clients out
-/// after an upgrade.
-fn confirmations<'a>(
-    changes: impl Iterator<Item = &'a (String, Option<String>)>,
-) -> Result<Vec<(String, Option<String>)>, ApiError> {
-    let mut confirmations = Vec::new();
-    for (key, value) in changes.filter(|(key, _)| config::is_of_network(key)) {
-        if let Some(text) = value {
-            config::check_network_value(key, text)
-                .map_err(|error| invalid_request(error.to_string()))?;
-        }
-        let confirmation = confirmation_key(key);
-        if i16::try_from(confirmation.len()).is_err() {
-            return Err(invalid_request("The name of the listener is too long."));
-        }
-        confirmations.push((confirmation, value.clone()));
-    }
-    Ok(confirmations)
 }
 
 /// Checks that a dynamic change of listeners or connection limits suits `node`, the receiving

@@ -1,9 +1,4 @@
 //! Which of the stored broker settings act, and warnings for those that do not.
-//!
-//! Release 0.1.0 stored listeners and connection limits without applying them. Applied after an
-//! upgrade, such a value could lock every client out. So the controller now writes a *confirmation*
-//! with each of these values: a second, hidden key with the same value. A value acts only while its
-//! confirmation equals it, which also covers a change made by an older controller.
 
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 
@@ -13,22 +8,12 @@ use crate::config::{
     why_dynamic_key_is_ignored,
 };
 
-/// Returns the hidden companion key of `name`, a dynamic listener or connection limit setting. The
-/// setting takes effect only if both keys hold the same value, so values that release 0.1.0 stored
-/// but ignored stay inactive. The key borrows the balancer's prefix, which older nodes already hide
-/// from clients and protect from changes.
-pub(crate) fn confirmation_key(name: &str) -> String {
-    format!("{}confirmed.{name}", goals::PREFIX)
-}
-
 impl MetadataImage {
-    /// Returns the dynamic listener and connection limit settings in force for a node. Ottla 0.1.0
-    /// stored such settings without applying them, and applying them now could lock clients out. So
-    /// a value counts only if a newer controller has confirmed it under a second, hidden key.
+    /// Returns the dynamic listener and connection limit settings of a node.
     pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
         let [broker, cluster] = resources_of(node_id).map(|resource| {
             let mut values = self.visible_configs(&resource);
-            values.retain(|name, _| is_of_network(name) && self.is_confirmed(&resource, name));
+            values.retain(|name, _| is_of_network(name));
             values
         });
         NetworkSettings { cluster, broker }
@@ -51,13 +36,6 @@ impl MetadataImage {
             .into_map()
     }
 
-    /// Tells whether a dynamic listener or connection limit setting may take effect. Release 0.1.0
-    /// stored such settings without applying them, and those old values must stay inactive. A value
-    /// therefore counts only if a hidden companion key confirms it by holding the same value.
-    fn is_confirmed(&self, resource: &ConfigResource, name: &str) -> bool {
-        self.configs.value(resource, &confirmation_key(name)) == self.configs.value(resource, name)
-    }
-
     /// Returns warnings about the resource's stored broker settings that have no effect.
     fn broker_warnings(&self, resource: &ConfigResource) -> Vec<String> {
         let per_broker = !resource.name.is_empty();
@@ -66,14 +44,7 @@ impl MetadataImage {
         } else {
             "--broker-defaults".to_owned()
         };
-        let warning = |(name, value): (String, String)| {
-            if is_of_network(&name) && !self.is_confirmed(resource, &name) {
-                return Some(format!(
-                    "{name}={value} is stored without effect: it was set before the upgrade, and could lock clients out. \
-                     To apply it, set it again once all controllers are upgraded: kafka-configs --alter {option} \
-                     --add-config '{name}=[{value}]'. To drop it, use --delete-config {name}"
-                ));
-            }
+        let warning = |name: String| {
             let reason = why_dynamic_key_is_ignored(&name, per_broker)?;
             Some(format!(
                 "kafka-configs {option}: {name:.249} is accepted without effect: {reason}"
@@ -81,7 +52,7 @@ impl MetadataImage {
         };
 
         self.visible_configs(resource)
-            .into_iter()
+            .into_keys()
             .filter_map(warning)
             .take(WARNINGS_MAX)
             .collect()

@@ -313,88 +313,58 @@ fn alter_configs_replaces_everything() {
     );
 }
 
-/// Returns a cluster in which release 0.1.0 has stored `max.connections=0`.
-fn upgraded() -> World {
-    let record = ottla_protocol::records::metadata::ConfigRecord {
-        resource_type: 4,
-        resource_name: "1".into(),
-        name: "max.connections".into(),
-        value: Some("0".into()),
+/// Starts a cluster from a log in which another controller has stored these settings of broker 1.
+fn started_with(settings: &[(&str, &str)]) -> World {
+    let record = |&(name, value): &(&str, &str)| {
+        ottla_protocol::records::metadata::ConfigRecord {
+            resource_type: 4,
+            resource_name: "1".into(),
+            name: name.to_owned().into(),
+            value: Some(value.to_owned().into()),
+        }
+        .into()
     };
     let mut world = World::new();
-    append_to_log(&mut world.store, &[record.into()]);
+    append_to_log(
+        &mut world.store,
+        &Vec::from_iter(settings.iter().map(record)),
+    );
     world.restart()
 }
 
-/// Returns the `max.connections` in force, and the node's warnings.
-fn connection_limit(world: &World) -> (i32, String) {
-    let file = config(&[]);
-    let limits = world
-        .image()
-        .network_settings(1)
-        .limits(&file)
-        .expect("no conflict");
-    let warnings =
-        crate::metadata::Published::first(world.image().clone(), 0, 0, 0).config_warnings(&file);
-    (limits.max_connections, warnings.concat())
+#[test]
+fn listeners_and_limits_that_apache_kafka_has_stored_act_without_a_warning() {
+    let listeners = "PLAINTEXT://:9092,CONTROLLER://:9093,EXTRA://:9095";
+    let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT";
+    let world = started_with(&[
+        ("listeners", listeners),
+        ("listener.security.protocol.map", protocols),
+        ("max.connections", "7"),
+    ]);
+    let file = config(&[
+        ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+    ]);
+
+    let stored = world.image().network_settings(1);
+    assert_eq!(stored.limits(&file).unwrap().max_connections, 7);
+    let listeners = stored.listeners(&file).unwrap();
+    assert!(listeners.iter().any(|listener| listener.port == 9095));
+
+    let published = crate::metadata::Published::first(world.image().clone(), 0, 0, 0);
+    assert_eq!(published.config_warnings(&file).concat(), "");
 }
 
 #[test]
-fn a_limit_that_an_earlier_release_ignored_acts_only_once_it_is_set_again() {
-    let mut world = upgraded();
-    assert_eq!(
-        refused(
-            &mut world,
-            4,
-            "1",
-            &[("max.connections.per.ip", SET, Some("9"))]
-        )
-        .0,
-        0
+fn the_hidden_copy_of_a_limit_that_ottla_0_1_has_stored_has_no_effect() {
+    let copy = format!(
+        "{}confirmed.max.connections",
+        crate::metadata::goals::PREFIX
     );
+    let mut world = started_with(&[("max.connections", "7"), (&copy, "7")]);
 
-    let (limit, warning) = connection_limit(&world);
-    assert_eq!(limit, i32::MAX);
-    assert!(
-        warning.contains("--broker 1 --add-config 'max.connections=[0]'"),
-        "{warning}"
-    );
+    refused(&mut world, 4, "1", &[("max.connections", SET, Some("9"))]);
 
-    refused(&mut world, 4, "1", &[("max.connections", SET, Some("0"))]);
-    let mut world = world.restart();
-    assert_eq!(connection_limit(&world), (0, String::new()));
-    refused(
-        &mut world,
-        4,
-        "1",
-        &[
-            ("max.connections", DELETE, None),
-            ("max.connections.per.ip", DELETE, None),
-        ],
-    );
-    assert!(world.image().broker_configs(1).is_empty());
-}
-
-#[test]
-fn a_limit_that_is_only_repeated_beside_another_change_stays_ignored() {
-    let mut world = upgraded();
-    let configs = [("max.connections", "0"), ("log.retention.ms", "5")].map(|(name, value)| {
-        alter_configs_request::AlterableConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        }
-    });
-    let resource = alter_configs_request::AlterConfigsResource {
-        resource_type: 4,
-        resource_name: "1".into(),
-        configs: configs.into(),
-    };
-    let request = AlterConfigsRequest {
-        resources: vec![resource],
-        validate_only: false,
-    };
-    for expected in [i32::MAX, 0] {
-        world.ask(ControllerRequest::AlterConfigs(request.clone()));
-        assert_eq!(connection_limit(&world).0, expected);
-    }
+    let limits = world.image().network_settings(1).limits(&config(&[]));
+    assert_eq!(limits.unwrap().max_connections, 9);
 }
