@@ -127,6 +127,7 @@ pub fn until_published(brokers: &[SocketAddr]) {
     let versions = ApiVersionsRequest {
         client_software_name: "tests".into(),
         client_software_version: "1".into(),
+        ..Default::default()
     };
     let lags = |broker: &SocketAddr| {
         let answer =

@@ -29,6 +29,7 @@ pub fn introduction() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
     }
 }
 

@@ -19,56 +19,25 @@ const UNROLLED: [&str; 6] = [
 /// Generates a module for each message, and re-exports the message beside it.
 pub fn messages(messages: &[Message]) -> String {
     let mut out = String::new();
-    messages
-        .iter()
-        .for_each(|message| emit_module(&mut out, &message.as_released(), false));
-    let grown: Vec<_> = messages
-        .iter()
-        .filter(|message| message.released.is_some())
-        .collect();
-
-    if !grown.is_empty() {
-        out.push_str(
-            "/// The messages that Kafka 4.4 has extended.\n#[doc(hidden)]\npub mod v4_4 {\n",
-        );
-        grown
-            .into_iter()
-            .for_each(|message| emit_module(&mut out, message, true));
-        out.push_str("}\n");
+    for message in messages {
+        emit_module(&mut out, message);
     }
     out
 }
 
-/// Generates a message's module. Its second module (`v4_4`) reuses the unchanged structures.
-fn emit_module(out: &mut String, message: &Message, is_second: bool) {
+/// Generates a message's module.
+fn emit_module(out: &mut String, message: &Message) {
     let module = names::snake(&message.name);
     let _ = writeln!(out, "pub use {module}::{};", message.name);
     let _ = writeln!(out, "/// `{}`{}.", message.name, versions_in_words(message));
     let _ = writeln!(out, "pub mod {module} {{\nuse crate::wire::generated::*;");
-    if is_second {
-        let _ = writeln!(
-            out,
-            "#[allow(unused_imports)]\npub use super::super::{module}::*;"
-        );
-    }
 
     for structure in &message.structs {
         check_depth(message, structure, 0);
-        if !is_second || structure.name == message.name || has_grown(message, &structure.name) {
-            emit_struct(out, message, structure);
-        }
+        emit_struct(out, message, structure);
     }
     emit_spec(out, message);
     out.push_str("}\n");
-}
-
-fn has_grown(message: &Message, structure: &str) -> bool {
-    let mut fields = message
-        .structs
-        .iter()
-        .filter(|candidate| candidate.name == structure)
-        .flat_map(|candidate| &candidate.fields);
-    fields.any(|field| !message.is_released(field) || has_grown(message, &field.base))
 }
 
 /// Generates the list of all messages, each with its constructor.
@@ -76,7 +45,7 @@ pub fn registry(families: &[(String, Vec<Message>)]) -> String {
     let mut out = String::from("pub fn all() -> Vec<Entry> { vec![\n");
     for (family, messages) in families {
         for message in messages {
-            let path = format!("crate::{family}::{}{}", message.prefix(), message.name);
+            let path = format!("crate::{family}::{}", message.name);
             let _ = writeln!(
                 out,
                 "Entry {{ family: {family:?}, spec: <{path} as crate::Message>::SPEC, make: || Box::new({path}::default()) }},"
@@ -118,12 +87,7 @@ fn emit_struct(out: &mut String, message: &Message, structure: &Struct) {
 
     for field in fields {
         let _ = writeln!(out, "/// {}", field_in_words(field));
-        let _ = writeln!(
-            out,
-            "pub {}: {},",
-            names::field(&field.name),
-            rust_type(field)
-        );
+        let _ = writeln!(out, "pub {}: {},", field.rust_name, rust_type(field));
     }
 
     out.push_str("}\n");
@@ -133,12 +97,7 @@ fn emit_struct(out: &mut String, message: &Message, structure: &Struct) {
             "impl Default for {name} {{ fn default() -> Self {{ Self {{"
         );
         for field in fields {
-            let _ = writeln!(
-                out,
-                "{}: {},",
-                names::field(&field.name),
-                rust_default(field)
-            );
+            let _ = writeln!(out, "{}: {},", field.rust_name, rust_default(field));
         }
         out.push_str("} } }\n");
     }
@@ -171,7 +130,7 @@ fn emit_struct(out: &mut String, message: &Message, structure: &Struct) {
                     out,
                     "{at} => Value::{method}(&{}self.{}), ",
                     if method == "get" { "" } else { "mut " },
-                    names::field(&field.name)
+                    field.rust_name
                 );
             }
             let _ = write!(out, "_ => {end} }}");
@@ -198,7 +157,7 @@ fn emit_unrolled(out: &mut String, structure: &Struct) {
     let mut writes = String::new();
     let mut has_no_tag = String::from("true");
     for (at, field) in structure.fields.iter().enumerate() {
-        let name = names::field(&field.name);
+        let name = &field.rust_name;
         let definition = format!("&{schema}.fields[{at}]");
         let _ = writeln!(
             reads,
@@ -292,17 +251,16 @@ fn emit_spec(out: &mut String, message: &Message) {
         let base = name
             .trim_end_matches("Request")
             .trim_end_matches("Response");
-        let api = message.stands_as.as_deref().unwrap_or(base);
         if message.kind == "request" {
             let module = names::snake(&format!("{base}Response"));
             let _ = writeln!(
                 out,
-                "impl Request for {name} {{ const API_KEY: ApiKey = ApiKey::{api}; type Response = super::{module}::{base}Response; }}"
+                "impl Request for {name} {{ const API_KEY: ApiKey = ApiKey::{base}; type Response = super::{module}::{base}Response; }}"
             );
         } else {
             let _ = writeln!(
                 out,
-                "impl Response for {name} {{ const API_KEY: ApiKey = ApiKey::{api}; }}"
+                "impl Response for {name} {{ const API_KEY: ApiKey = ApiKey::{base}; }}"
             );
         }
     }

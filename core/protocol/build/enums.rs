@@ -12,10 +12,7 @@ pub fn api_keys(messages: &[Message], retired: &[(i16, String)]) -> String {
         .map(|message| {
             (
                 message.key.expect("a request has an API key"),
-                message
-                    .stands_as
-                    .clone()
-                    .unwrap_or_else(|| message.name.replace("Request", "")),
+                message.name.replace("Request", ""),
                 Some(message),
             )
         })
@@ -23,11 +20,9 @@ pub fn api_keys(messages: &[Message], retired: &[(i16, String)]) -> String {
     keys.extend(retired.iter().map(|(key, name)| (*key, name.clone(), None)));
     keys.sort_by_key(|(key, _, _)| *key);
 
-    let mut variants = std::collections::BTreeSet::new();
-    keys.retain(|(_, variant, _)| variants.insert(variant.clone()));
     let mut out = String::from(
         "/// An API: what a request asks for, by the number that opens its header.\n\
-         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]\n#[repr(i16)]\npub enum ApiKey {\n",
+         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]\n#[repr(i16)]\npub enum ApiKey {\n",
     );
     for (key, name, _) in &keys {
         let _ = writeln!(out, "/// `{name}`, API key {key}.\n{name} = {key},");
@@ -49,14 +44,11 @@ pub fn api_keys(messages: &[Message], retired: &[(i16, String)]) -> String {
     out.push_str(
         "_ => return None }) }\npub(super) fn facts(key: ApiKey) -> Facts { match key {\n",
     );
-    for (_, variant, message) in &keys {
-        let name = message.map_or(&**variant, |message| {
-            message.name.trim_end_matches("Request")
-        });
+    for (_, name, message) in &keys {
         let (specs, listeners, unstable) = match message {
             None => ("None".to_owned(), &[][..], false),
             Some(message) => {
-                let module = format!("{}{}", message.prefix(), names::snake(name));
+                let module = names::snake(name);
                 let specs = format!(
                     "Some((&crate::messages::{module}_request::SPEC, &crate::messages::{module}_response::SPEC))"
                 );
@@ -66,7 +58,7 @@ pub fn api_keys(messages: &[Message], retired: &[(i16, String)]) -> String {
         let on = |listener: &str| listeners.iter().any(|name| name == listener);
         let _ = writeln!(
             out,
-            "ApiKey::{variant} => Facts {{ name: {name:?}, specs: {specs}, broker: {}, controller: {}, unstable: {unstable} }},",
+            "ApiKey::{name} => Facts {{ name: {name:?}, specs: {specs}, broker: {}, controller: {}, unstable: {unstable} }},",
             on("broker"),
             on("controller"),
         );
@@ -153,7 +145,7 @@ pub fn record_types(prefix: &str, messages: &[Message]) -> String {
 
         let name = format!("{prefix}{suffix}");
         let _ = writeln!(out, "record_types! {{ {what:?} {name} {{");
-        for message in of_kind.iter().filter(|message| message.stands_as.is_none()) {
+        for message in of_kind {
             let variant = message.name.trim_end_matches(suffix);
             let key = message.key.expect("a record has a type");
             let _ = writeln!(out, "{variant}({}) = {key},", message.name);

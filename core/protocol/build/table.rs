@@ -17,10 +17,8 @@
 //! (the old encoding even in flexible versions). The fields of a structure are indented below the
 //! field that uses it first; `struct` declares one that several fields share.
 //!
-//! A released struct cannot gain fields. So a message with `released:N` keeps its struct up to
-//! version N, and gets a second one with all versions in the module `v4_4`. The first lacks the
-//! fields that are `new`, and has the name that a field `was:`. A released enum cannot gain
-//! variants either, so a new API or record type stands `as:` a variant that exists.
+//! A field's name in Rust is Kafka's in snake case, unless `rust:` gives another. A request's field
+//! keeps its name in Rust when Kafka renames it, since users' programs set it.
 
 use std::{fs, path::Path};
 
@@ -63,45 +61,8 @@ pub struct Message {
     pub flexible: Versions,
     pub listeners: Vec<String>,
     pub unstable: bool,
-    pub released: Option<i16>,
-    pub stands_as: Option<String>,
     /// The message itself first, then every structure below it.
     pub structs: Vec<Struct>,
-}
-
-impl Message {
-    /// Returns the path of the module that has all versions of the message, relative to its family.
-    pub fn prefix(&self) -> &'static str {
-        if self.released.is_some() {
-            "v4_4::"
-        } else {
-            ""
-        }
-    }
-
-    pub fn is_released(&self, field: &Field) -> bool {
-        self.released
-            .is_none_or(|last| field.versions.first <= last && !field.is_new)
-    }
-
-    pub fn as_released(&self) -> Self {
-        let mut old = self.clone();
-        old.versions.last = self.released.unwrap_or(self.versions.last);
-        old.structs.retain(|structure| {
-            structure
-                .fields
-                .first()
-                .is_none_or(|field| self.is_released(field))
-        });
-
-        for Struct { fields, .. } in &mut old.structs {
-            fields.retain(|field| self.is_released(field));
-            for field in fields {
-                field.name = field.was.take().unwrap_or_else(|| field.name.clone());
-            }
-        }
-        old
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -122,8 +83,7 @@ pub struct Field {
     pub default: Option<String>,
     pub ignorable: bool,
     pub inflexible: bool,
-    pub is_new: bool,
-    pub was: Option<String>,
+    pub rust_name: String,
 }
 
 impl Field {
@@ -257,8 +217,6 @@ fn head(words: &[String]) -> Result<Message, String> {
         flexible: Versions::NONE,
         listeners: Vec::new(),
         unstable: false,
-        released: None,
-        stands_as: None,
         structs: vec![Struct {
             name: name.clone(),
             fields: Vec::new(),
@@ -272,8 +230,6 @@ fn head(words: &[String]) -> Result<Message, String> {
             Some(("listeners", names)) => {
                 message.listeners = names.split(',').map(str::to_owned).collect();
             }
-            Some(("released", last)) => message.released = Some(Versions::parse(last).last),
-            Some(("as", variant)) => message.stands_as = Some(variant.to_owned()),
             None if word == "unstable" => message.unstable = true,
             None => {
                 message.key = Some(
@@ -305,8 +261,7 @@ fn field(words: &[String]) -> Result<Field, String> {
         default: None,
         ignorable: false,
         inflexible: false,
-        is_new: false,
-        was: None,
+        rust_name: crate::names::field(name),
     };
 
     for word in attributes {
@@ -319,10 +274,8 @@ fn field(words: &[String]) -> Result<Field, String> {
                 .split_once('@')
                 .map_or((tag, versions), |(t, v)| (t, Versions::parse(v)));
             field.tag = Some((tag.parse().map_err(|_| format!("not a tag: {tag}"))?, since));
-        } else if let Some(name) = word.strip_prefix("was:") {
-            field.was = Some(name.to_owned());
-        } else if word == "new" {
-            field.is_new = true;
+        } else if let Some(name) = word.strip_prefix("rust:") {
+            name.clone_into(&mut field.rust_name);
         } else if word == "ignorable" {
             field.ignorable = true;
         } else if word == "inflexible" {

@@ -27,34 +27,6 @@ struct Facts {
 }
 
 impl ApiKey {
-    /// Kafka 4.4 gave this API the number of one that it never served.
-    #[doc(hidden)]
-    pub const STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: Self = Self::GetReplicaLogInfo;
-
-    /// The API key of UnregisterController. This released enum cannot gain variants, so that API is
-    /// represented by UnregisterBroker, whose layout, listeners and permission it shares. Only this
-    /// number tells them apart.
-    #[doc(hidden)]
-    pub const UNREGISTER_CONTROLLER: i16 = 94;
-
-    /// Looks up the API key number in a request header, and returns its `ApiKey` and its name in
-    /// Kafka. UnregisterController has no variant of its own, so it gives its own name with
-    /// `UnregisterBroker`, which has the same layout.
-    #[doc(hidden)]
-    pub fn on_wire(key: i16) -> Option<(Self, &'static str)> {
-        match key {
-            Self::UNREGISTER_CONTROLLER => Some((Self::UnregisterBroker, "UnregisterController")),
-            _ => Self::from_key(key).map(|api| (api, api.name())),
-        }
-    }
-
-    /// Returns Kafka's name of the API with the numeric key `key`, or `unknown`, for metrics and
-    /// messages.
-    #[doc(hidden)]
-    pub fn name_on_wire(key: i16) -> &'static str {
-        Self::on_wire(key).map_or("unknown", |(_, name)| name)
-    }
-
     /// Returns all named API keys in order, including those that have no messages in this codec.
     pub const fn all() -> &'static [Self] {
         generated::ALL
@@ -135,12 +107,5 @@ impl ApiKey {
 impl fmt::Display for ApiKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
-    }
-}
-
-/// Shows Kafka's name, which is not always the variant's.
-impl fmt::Debug for ApiKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }

@@ -20,10 +20,6 @@ struct Facts {
 }
 
 impl ErrorCode {
-    /// A code of Kafka 4.4, which is a number because this released enum cannot gain variants.
-    #[doc(hidden)]
-    pub const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
-
     /// Returns all error codes, from -1 up.
     pub const fn all() -> &'static [Self] {
         generated::ALL

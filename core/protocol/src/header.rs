@@ -19,7 +19,7 @@ pub fn decode_request_header(
     let key = ahead.i16()?;
     let version = ahead.i16()?;
     let error = |kind| Err(DecodeError::new(kind, 0));
-    let Some((api, _)) = ApiKey::on_wire(key) else {
+    let Some(api) = ApiKey::from_key(key) else {
         return error(DecodeErrorKind::UnknownType(i64::from(key)));
     };
     let Some(versions) = api.valid_versions() else {

@@ -19,8 +19,6 @@
 mod api_key;
 mod error_code;
 mod header;
-#[doc(hidden)]
-pub mod internal;
 pub mod json;
 pub mod records;
 pub mod registry;

@@ -84,6 +84,7 @@ impl Steps for BrokerApiVersions {
             let request = ApiVersionsRequest {
                 client_software_name: "ottla".into(),
                 client_software_version: KAFKA_VERSION.into(),
+                ..Default::default()
             };
             admin.ask(now, &Destination::Node(broker.node_id), (0, 4), request);
         }
@@ -156,18 +157,14 @@ fn versions(served: &[ApiVersion]) -> Vec<String> {
         );
     }
 
-    lines.insert(
-        ApiKey::UNREGISTER_CONTROLLER,
-        "UnregisterController(94): UNSUPPORTED".to_owned(),
-    );
     for ApiVersion {
         api_key,
         min_version,
         max_version,
     } in served
     {
-        let (known, name) = ApiKey::on_wire(*api_key).unzip();
-        let name = name.unwrap_or("UNKNOWN");
+        let known = ApiKey::from_key(*api_key);
+        let name = known.map_or("UNKNOWN", ApiKey::name);
         let range = if min_version == max_version {
             min_version.to_string()
         } else {

@@ -217,15 +217,6 @@ impl Steps for ClusterTool {
                     Err(Failure::UnsupportedVersion { .. }) => {
                         (ErrorCode::UnsupportedVersion, None)
                     }
-                    Ok(response)
-                        if response.error_code == ErrorCode::CONTROLLER_ID_NOT_REGISTERED =>
-                    {
-                        let message = response.error_message.unwrap_or_default();
-                        return Err(Refusal::new(
-                            "ControllerIdNotRegisteredException",
-                            &*message,
-                        ));
-                    }
                     answer => answer.map(|response| {
                         (ErrorCode::of(response.error_code), response.error_message)
                     })?,

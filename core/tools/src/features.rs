@@ -362,6 +362,7 @@ impl Steps for Features {
                 let request = ApiVersionsRequest {
                     client_software_name: "ottla".into(),
                     client_software_version: KAFKA_VERSION.into(),
+                    ..Default::default()
                 };
                 admin.ask(now, &to, (0, 4), request);
             }

@@ -436,13 +436,7 @@ impl Steps for MetadataQuorum {
                 let Some(reply) = replies.first() else {
                     return Ok(Next::Again);
                 };
-                let answer: UnregisterControllerResponse = match reply.decode() {
-                    // The failure itself would name UnregisterBroker.
-                    Err(Failure::UnsupportedVersion { .. }) => {
-                        return Err(unsupported("UnregisterController"));
-                    }
-                    answer => answer?,
-                };
+                let answer: UnregisterControllerResponse = reply.decode()?;
                 if ErrorCode::of(answer.error_code).is_retriable() {
                     return Ok(Next::Again);
                 }

@@ -226,13 +226,13 @@ pub fn old_client(client: &OldClient) {
 /// Writes a completed request's API, version, size and duration to the request log, at debug level.
 pub fn answered(connection: u64, request: &Answered) {
     let Answered {
-        key,
+        api,
         version,
         took_us,
         request_bytes,
         ..
     } = request;
-    let api = ottla_protocol::ApiKey::name_on_wire(*key);
+    let api = api.name();
     tracing::debug!(target: "kafka.request.logger", connection, api, version, request_bytes, took_us, "answered");
 }
 

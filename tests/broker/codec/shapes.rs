@@ -180,7 +180,7 @@ fn coordinator_and_metadata_records_carry_type_and_version() {
     MetadataRecord::decode(vec![1, 99, 0].into()).unwrap_err();
     let unregistration = vec![1, 29, 0, 0, 0, 0, 7, 0];
     let (record, _) = MetadataRecord::decode(unregistration.clone().into()).unwrap();
-    assert_eq!(record.unregistration().unwrap().controller_id, 7);
+    assert!(matches!(&record, MetadataRecord::UnregisterController(it) if it.controller_id == 7));
     assert_eq!(record.encode(0).unwrap(), unregistration);
 
     let key = GroupKey::from(OffsetCommitKey {
@@ -219,7 +219,7 @@ fn names_and_numbers() {
     );
     assert_eq!(ErrorCode::UnknownServerError.code(), -1);
     assert_eq!(ApiKey::from_key(1), Some(ApiKey::Fetch));
-    assert_eq!(ApiKey::all().len(), 94);
+    assert_eq!(ApiKey::all().len(), 95);
     assert_eq!(ApiKey::ApiVersions.response_header_version(4), 0);
 
     let defaults: Vec<String> = registry::all()

@@ -175,11 +175,11 @@ impl Tally {
                 }
             }
             ["key", key, name, version, request, response] if reference => {
-                let (api, own) =
-                    ApiKey::on_wire(number(key)).unwrap_or_else(|| panic!("no API key {key}"));
+                let api =
+                    ApiKey::from_key(number(key)).unwrap_or_else(|| panic!("no API key {key}"));
                 let version = number(version);
                 let ours = (
-                    own,
+                    api.name(),
                     api.request_header_version(version),
                     api.response_header_version(version),
                 );
@@ -188,11 +188,6 @@ impl Tally {
                         .push(format!("API {key} {name} v{version}: ours is {ours:?}"));
                 }
             }
-            // The codes of Kafka 4.4 have no variants, and only one of them is ever sent.
-            ["error", code, "CONTROLLER_ID_NOT_REGISTERED", ..] => {
-                assert_eq!(number::<i16>(code), ErrorCode::CONTROLLER_ID_NOT_REGISTERED);
-            }
-            ["error", "134" | "135", ..] => {}
             ["error", code, name, retriable, ref message @ ..] if reference => {
                 let ours = ErrorCode::from_code(number(code));
                 let facts = ours.map(|error| {

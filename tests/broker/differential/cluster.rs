@@ -2,6 +2,7 @@
 //! UpdateFeatures, nodes that are not there, and frames that are none.
 
 use ottla_node::broker::api::kept_from;
+use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -9,7 +10,6 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
-use ottla_protocol::messages::v4_4::ApiVersionsRequest;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AlterReplicaLogDirsRequest, DescribeClusterRequest,
     DescribeLogDirsRequest, DescribeQuorumRequest, ListConfigResourcesRequest,
@@ -36,7 +36,7 @@ fn advertised_versions_are_within_apache_kafkas() {
         let ours = advertised(Peer::shared(kind).address());
         let mut faults = Vec::new();
         for (&key, range) in &ours {
-            let (api, _) = ApiKey::on_wire(key).expect("a known API");
+            let api = ApiKey::from_key(key).expect("a known API");
             match theirs.get(&key) {
                 None => faults.push(format!("{api}: Apache Kafka has no such API")),
                 Some(theirs)

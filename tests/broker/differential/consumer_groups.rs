@@ -1,6 +1,7 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe, and the older group APIs on consumer groups.
 
 use bytes::Bytes;
+use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::offset_delete_request::{
@@ -8,7 +9,6 @@ use ottla_protocol::messages::offset_delete_request::{
 };
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_protocol::messages::v4_4::DeleteGroupsRequest;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest as Heartbeat,
     CreatePartitionsRequest, DescribeGroupsRequest, JoinGroupRequest, ListGroupsRequest,

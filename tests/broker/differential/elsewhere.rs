@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
+use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -34,7 +35,6 @@ use ottla_protocol::messages::offset_delete_request::{
 use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ottla_protocol::messages::v4_4::DeleteGroupsRequest;
 use ottla_protocol::messages::{
     AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest,
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DescribeClusterRequest,

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -13,7 +14,6 @@ use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::v4_4::ApiVersionsRequest;
 use ottla_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreatePartitionsRequest,
     CreateTopicsRequest, DeleteTopicsRequest, DescribeClientQuotasRequest,

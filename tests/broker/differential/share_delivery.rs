@@ -1,11 +1,11 @@
 //! Share groups beyond membership: sessions, records and their acknowledgements, offsets, state.
 
 use ottla_log::record::{Compressors, batches};
+use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::v4_4::DeleteGroupsRequest;
 use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DeleteShareGroupStateRequest,
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, InitializeShareGroupStateRequest,

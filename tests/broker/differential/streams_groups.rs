@@ -4,7 +4,7 @@ use ottla_protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
-use ottla_protocol::messages::v4_4::{
+use ottla_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest as Heartbeat,
 };
 use ottla_protocol::{ApiKey, Str};

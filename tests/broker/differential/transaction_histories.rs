@@ -2,14 +2,14 @@
 //! bounds.
 
 use ottla_base::rng::Rng;
+use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::v4_4::TxnOffsetCommitRequest;
-use ottla_protocol::messages::v4_4::txn_offset_commit_request::{
+use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{
@@ -384,7 +384,7 @@ fn bounds(session: &mut Session) {
     session.ask(
         "offsets of a member",
         &TxnOffsetCommitRequest {
-            generation_id_or_member_epoch: 3,
+            generation_id: 3,
             member_id: "m".into(),
             ..it.commit_offset(0, 1)
         },

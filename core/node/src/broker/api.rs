@@ -102,7 +102,8 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DescribeShareGroupOffsets, 0, 1),
     api(ApiKey::AlterShareGroupOffsets, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, 0, 0),
-    api(ApiKey::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, 0, 0),
+    api(ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0),
+    api(ApiKey::UnregisterController, 0, 0),
 ];
 
 /// The APIs served on controller listeners (`controller.listener.names`), ordered by key.
@@ -146,6 +147,7 @@ pub static CONTROLLER: &[Supported] = &[
     api(ApiKey::AddRaftVoter, 0, 1),
     api(ApiKey::RemoveRaftVoter, 0, 0),
     api(ApiKey::UpdateRaftVoter, 0, 0),
+    api(ApiKey::UnregisterController, 0, 0),
 ];
 
 /// The APIs served on ZooKeeper's former port: the controller's, plus Metadata, which leads clients

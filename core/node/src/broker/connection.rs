@@ -363,14 +363,12 @@ impl<S: LogStore> Connection<S> {
                 let connection = self.id;
                 let api = request.api;
                 let version = request.version;
-                if let Some(api) = request.traced_api() {
-                    cx.traces.emit(|| TraceEvent::RequestReceived {
-                        connection,
-                        api,
-                        version,
-                        bytes,
-                    });
-                }
+                cx.traces.emit(|| TraceEvent::RequestReceived {
+                    connection,
+                    api,
+                    version,
+                    bytes,
+                });
 
                 self.report_if_old(cx, &request);
                 self.has_named_leaders |=
@@ -589,7 +587,7 @@ impl<S: LogStore> Connection<S> {
                 State::Waiting(_) | State::Throttled(_) => {}
                 State::Silent => self.record_metrics(cx, &request, bytes, began),
                 State::Answered(frame) if frame.len == 0 => {
-                    let api = request.name();
+                    let api = request.api;
                     let version = request.version;
                     let or = if request.amendment.is_some() {
                         ", or the ACLs"
@@ -603,13 +601,11 @@ impl<S: LogStore> Connection<S> {
                 }
                 State::Answered(frame) => {
                     let connection = self.id;
-                    if let Some(api) = request.traced_api() {
-                        cx.traces.emit(|| TraceEvent::ResponseSent {
-                            connection,
-                            api,
-                            bytes: frame.len,
-                        });
-                    }
+                    cx.traces.emit(|| TraceEvent::ResponseSent {
+                        connection,
+                        api: request.api,
+                        bytes: frame.len,
+                    });
                     cx.effects.push(Effect::Send { connection, frame });
                     self.record_metrics(cx, &request, bytes, began);
                 }
@@ -626,12 +622,9 @@ impl<S: LogStore> Connection<S> {
         began: Instant,
     ) {
         let took_us = cx.now.monotonic.0.saturating_sub(began.0);
-        let Request {
-            api, key, version, ..
-        } = *request;
+        let Request { api, version, .. } = *request;
         cx.effects.push(Effect::Answered(Answered {
             api,
-            key,
             version,
             took_us,
             request_bytes,

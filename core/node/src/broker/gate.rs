@@ -32,8 +32,6 @@ use crate::machine::{Chunk, Frame};
 use crate::metadata::Published;
 use crate::request::RequestContext;
 
-const FOR_REQUEST: &str = " for request = ";
-
 /// Authorizes a request and passes its permitted parts to the handler. `sender` is the node that
 /// forwarded it, if it came in an envelope.
 pub fn handle<S: LogStore>(
@@ -99,31 +97,19 @@ pub fn handle<S: LogStore>(
 }
 
 /// Builds the `AccessDenied` trace event for a request. `lacks` describes the missing permission.
-/// The event's `api` field cannot represent UnregisterController, so that request's name is
-/// appended to the description instead.
 fn denial_event(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
     TraceEvent::AccessDenied {
         principal: context.principal.clone(),
         host: context.host.clone(),
         api: request.api,
-        lacks: match request.traced_api() {
-            Some(_) => lacks,
-            None => format!("{lacks}{FOR_REQUEST}{}", request.name()),
-        },
+        lacks,
     }
 }
 
 /// Formats a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs it. `lacks` describes the
 /// missing permission.
 pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) -> String {
-    // For other APIs `lacks` may end with a resource's name, which a client chooses.
-    let named = if api == ApiKey::UnregisterBroker {
-        lacks.rsplit_once(FOR_REQUEST)
-    } else {
-        None
-    };
-    let (lacks, name) = named.unwrap_or((lacks, api.name()));
-    format!("Principal = {principal} is Denied {lacks} from host = {host}{FOR_REQUEST}{name}")
+    format!("Principal = {principal} is Denied {lacks} from host = {host} for request = {api}")
 }
 
 impl<S: LogStore> Env<'_, '_, S> {

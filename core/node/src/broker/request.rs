@@ -26,8 +26,6 @@ pub struct Request {
     /// Number of the request on its connection.
     pub id: u64,
     pub api: ApiKey,
-    /// The number of the API, as [`ApiKey::on_wire`] takes it.
-    pub key: i16,
     pub version: i16,
     /// The correlation id, which the response repeats.
     pub correlation_id: i32,
@@ -64,13 +62,13 @@ pub fn parse(
         Err(error) => return Parsed::Refused(format!("a request's header: {error}")),
     };
     let RequestHeader {
-        request_api_key: key,
         request_api_version: version,
         correlation_id,
         client_id,
+        ..
     } = header;
     let Some(Supported { min, max, .. }) = api::find(apis, api) else {
-        return Parsed::Refused(format!("{} is not enabled here", ApiKey::name_on_wire(key)));
+        return Parsed::Refused(format!("{api} is not enabled here"));
     };
 
     let context = RequestContext {
@@ -80,7 +78,6 @@ pub fn parse(
     let request = Request {
         id,
         api,
-        key,
         version,
         correlation_id,
         context,
@@ -142,20 +139,9 @@ fn parse_envelope(mut outer: Request, body: Bytes, apis: &'static [Supported]) -
 }
 
 impl Request {
-    /// Returns Kafka's name of the request's API.
-    pub(crate) fn name(&self) -> &'static str {
-        ApiKey::name_on_wire(self.key)
-    }
-
-    /// Returns the API to name in this request's trace events. Returns `None` for an API such as
-    /// UnregisterController, which borrows another API's `ApiKey` variant and would be mislabelled.
-    pub(crate) fn traced_api(&self) -> Option<ApiKey> {
-        (self.api.key() == self.key).then_some(self.api)
-    }
-
     /// Returns the error message which says that this version of the request is not enabled.
     pub fn refusal(&self) -> String {
-        format!("{} v{} is not enabled here", self.name(), self.version)
+        format!("{} v{} is not enabled here", self.api, self.version)
     }
 
     /// Builds the error response to an Envelope request, in which another node has forwarded a
@@ -181,7 +167,7 @@ impl Request {
     /// too many array elements, or with very long names that each have many elements. On an error,
     /// the caller should close the connection.
     pub fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
-        let refusal = |error: &dyn Display| format!("{} v{}: {error}", self.name(), self.version);
+        let refusal = |error: &dyn Display| format!("{} v{}: {error}", self.api, self.version);
         let bytes = body.len();
         let mut input = Decoder::new(body).with_elements_max(ELEMENTS_MAX);
         let asked = M::decode(&mut input, self.version).map_err(|error| refusal(&error))?;

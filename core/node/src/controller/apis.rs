@@ -2,7 +2,7 @@
 //! wire; `decisions.rs` and [`ControllerRequest::refusal`] do not compile until they know it.
 
 use ottla_client::network::Reply;
-use ottla_protocol::{ApiKey, Bytes, ErrorCode, Message as _, Request, Response, Str, messages};
+use ottla_protocol::{ApiKey, Bytes, ErrorCode, Request, Response, Str, messages};
 
 use crate::effect::Frame;
 use crate::quorum::raft::rpc;
@@ -58,11 +58,11 @@ macro_rules! apis {
         }
 
         impl ControllerRequest {
-            pub(crate) fn decode(key: i16, request: &impl Received, body: Bytes) -> Result<Self, String> {
-                match key {
-                    $(_ if key == messages::$request::SPEC.key => Ok(Self::$name($(request.context().$by.clone(),)? request.read(body)?)),)*
-                    _ if key == ApiKey::InitProducerId.key() => Ok(Self::NextProducerId),
-                    _ => Err(format!("API {key} is advertised and has no handler")),
+            pub(crate) fn decode(api: ApiKey, request: &impl Received, body: Bytes) -> Result<Self, String> {
+                match api {
+                    $(ApiKey::$name => Ok(Self::$name($(request.context().$by.clone(),)? request.read(body)?)),)*
+                    ApiKey::InitProducerId => Ok(Self::NextProducerId),
+                    _ => Err(format!("{api} is advertised and has no handler")),
                 }
             }
 

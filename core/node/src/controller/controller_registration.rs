@@ -99,7 +99,7 @@ pub(super) fn unregister_controller(
         .all(|controller| controller.id != controller_id)
     {
         let sentence = format!("Controller ID {controller_id} is not currently registered.");
-        (ErrorCode::CONTROLLER_ID_NOT_REGISTERED, sentence.into())
+        (ErrorCode::ControllerIdNotRegistered.code(), sentence.into())
     } else {
         return (
             vec![UnregisterControllerRecord { controller_id }.into()],
@@ -116,24 +116,4 @@ pub(super) fn unregister_controller(
             error_message,
         },
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metadata::MetadataVersion;
-
-    #[test]
-    fn no_registration_is_taken_for_an_unregistration() {
-        let mut image = MetadataImage::default();
-        image.features.metadata_version = Some(MetadataVersion::LATEST);
-        let MetadataRecord::RegisterController(imitated) =
-            UnregisterControllerRecord { controller_id: 7 }.into()
-        else {
-            panic!("an unregistration is kept as a registration");
-        };
-        let request = super::super::introduction::request(imitated);
-        let (records, _) = controller_registration(&image, &request);
-        assert_eq!(records[0].type_name(), "REGISTER_CONTROLLER_RECORD");
-    }
 }

@@ -131,8 +131,10 @@ impl MetadataDelta {
             MetadataRecord::BrokerRegistrationChange(record) => {
                 self.brokers_changed.insert(record.broker_id);
             }
-            // An unregistration is stored in this variant too; see `MetadataEntry`.
             MetadataRecord::RegisterController(record) => {
+                self.controllers_changed.insert(record.controller_id);
+            }
+            MetadataRecord::UnregisterController(record) => {
                 self.controllers_changed.insert(record.controller_id);
             }
 

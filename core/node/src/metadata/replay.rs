@@ -2,7 +2,6 @@
 //! are copied, because a record is a slice of a frame or a log.
 
 use ottla_base::tree::IntoTree as _;
-use ottla_protocol::internal::MetadataEntry;
 use ottla_protocol::records::metadata::{
     BrokerRegistrationChangeRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord,
     DelegationTokenRecord, FeatureLevelRecord, PartitionChangeRecord, PartitionRecord,
@@ -103,17 +102,6 @@ impl MetadataImage {
     /// Applies one record. Records that begin or end a metadata transaction change nothing here:
     /// [`MetadataState`](super::MetadataState) handles them.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
-        match MetadataEntry::from(record) {
-            MetadataEntry::Record(record) => self.replay_record(record),
-            MetadataEntry::UnregisterController(record) => {
-                self.cluster.controllers.remove_mut(&record.controller_id);
-                Ok(())
-            }
-        }
-    }
-
-    /// Applies a record whose type has its own variant of [`MetadataRecord`].
-    fn replay_record(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.replay_register_broker(record),
             MetadataRecord::UnregisterBroker(record) => {
@@ -130,6 +118,9 @@ impl MetadataImage {
                 self.replay_broker_registration_change(record)?;
             }
             MetadataRecord::RegisterController(record) => self.replay_register_controller(record),
+            MetadataRecord::UnregisterController(record) => {
+                self.cluster.controllers.remove_mut(&record.controller_id);
+            }
 
             MetadataRecord::Topic(record) => self.replay_topic(record)?,
             MetadataRecord::RemoveTopic(record) => self.replay_remove_topic(record)?,

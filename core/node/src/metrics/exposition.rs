@@ -712,21 +712,16 @@ fn write_old_clients(text: &mut Text, clients: &OldClients) {
 
 /// Writes the counts, sizes and latencies of requests.
 fn write_requests(text: &mut Text, meters: &RequestMeters) {
-    let api = ApiKey::name_on_wire;
     let name = "kafka_network_requestmetrics_requests_total";
     text.family(name, "counter", "Requests that were answered.");
-    for ((key, version), count) in &meters.by_version {
-        text.sample(
-            name,
-            &[("request", &api(*key)), ("version", version)],
-            count,
-        );
+    for ((api, version), count) in &meters.by_version {
+        text.sample(name, &[("request", api), ("version", version)], count);
     }
 
     let name = "kafka_network_requestmetrics_requestbytes_total";
     text.family(name, "counter", "Bytes of requests that were answered.");
-    for (key, meter) in &meters.by_api {
-        text.sample(name, &[("request", &api(*key))], meter.request_bytes);
+    for (api, meter) in &meters.by_api {
+        text.sample(name, &[("request", api)], meter.request_bytes);
     }
 
     let name = "kafka_network_requestmetrics_totaltime_seconds";
@@ -735,8 +730,8 @@ fn write_requests(text: &mut Text, meters: &RequestMeters) {
         "histogram",
         "From when a request is begun to its answer.",
     );
-    for (key, meter) in &meters.by_api {
-        text.histogram(name, ("request", &api(*key)), meter);
+    for (api, meter) in &meters.by_api {
+        text.histogram(name, ("request", api), meter);
     }
 
     let name = "ottla_produce_stage_seconds";
@@ -824,7 +819,6 @@ mod tests {
         let mut requests = RequestMeters::default();
         requests.answered(&Answered {
             api: ApiKey::Produce,
-            key: 0,
             version: 12,
             took_us: 700,
             request_bytes: 1_000,

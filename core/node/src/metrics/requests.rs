@@ -10,8 +10,6 @@ use super::increment;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub api: ApiKey,
-    /// The number of the API on the wire. Two APIs may share a variant of [`ApiKey`].
-    pub key: i16,
     pub version: i16,
     /// The time from the start of handling (which earlier requests may delay) to the response, in
     /// µs.
@@ -71,10 +69,10 @@ impl ProduceStage {
 /// The request metrics of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestMeters {
-    /// The metrics by API key.
-    pub by_api: BTreeMap<i16, RequestMeter>,
-    /// The number of requests by API key and version.
-    pub by_version: BTreeMap<(i16, i16), u64>,
+    /// The metrics by API.
+    pub by_api: BTreeMap<ApiKey, RequestMeter>,
+    /// The number of requests by API and version.
+    pub by_version: BTreeMap<(ApiKey, i16), u64>,
     pub(super) by_produce_stage: BTreeMap<ProduceStage, RequestMeter>,
 }
 
@@ -124,7 +122,7 @@ impl RequestMeters {
 
     /// Adds a completed request's duration, size and version to its API's metrics.
     pub fn answered(&mut self, answered: &Answered) {
-        let api = answered.key;
+        let api = answered.api;
         let meter = self.by_api.entry(api).or_default();
         meter.record_duration(answered.took_us);
         increment(&mut meter.request_bytes, answered.request_bytes as u64);
@@ -145,19 +143,18 @@ mod tests {
         for took_us in [0, 100, 101, 1_000_000, 1_000_001] {
             meters.answered(&Answered {
                 api: ApiKey::Produce,
-                key: 0,
                 version: 9,
                 took_us,
                 request_bytes: 10,
             });
         }
 
-        let meter = meters.by_api[&0];
+        let meter = meters.by_api[&ApiKey::Produce];
         assert_eq!(meter.classes, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
         assert_eq!(
             (meter.count, meter.total_us, meter.request_bytes),
             (5, 2_000_202, 50)
         );
-        assert_eq!(meters.by_version[&(0, 9)], 5);
+        assert_eq!(meters.by_version[&(ApiKey::Produce, 9)], 5);
     }
 }

@@ -21,7 +21,7 @@ pub const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
 mod tests;
 
 /// The APIs that a broker may forward to the controller.
-const FORWARDABLE: [ApiKey; 20] = [
+const FORWARDABLE: [ApiKey; 21] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreateAcls,
@@ -42,6 +42,7 @@ const FORWARDABLE: [ApiKey; 20] = [
     ApiKey::UnregisterBroker,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
+    ApiKey::UnregisterController,
 ];
 
 /// Tells whether a broker may forward this API's requests to the controller in an Envelope request.

@@ -2,31 +2,19 @@
 
 use bytes::Bytes;
 
-use super::entry::MetadataEntry;
-use super::metadata::UnregisterControllerRecord;
 use super::{
     GroupKey, GroupValue, MetadataRecord, ShareKey, ShareValue, TransactionKey, TransactionValue,
 };
-use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message as _};
+use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder};
 
 /// The frame version before every metadata record (KIP-631).
 const METADATA_FRAME_VERSION: u32 = 1;
 
 impl MetadataRecord {
-    /// Returns this record as an `UnregisterControllerRecord`, if it is one. This released enum
-    /// has no variant for that type.
-    #[doc(hidden)]
-    pub fn unregistration(&self) -> Option<UnregisterControllerRecord> {
-        match MetadataEntry::from(self) {
-            MetadataEntry::UnregisterController(record) => Some(record),
-            MetadataEntry::Record(_) => None,
-        }
-    }
-
     /// Returns the name that Kafka's tools print, such as `TOPIC_RECORD`.
     pub fn type_name(&self) -> String {
         let mut name = String::new();
-        for letter in MetadataEntry::from(self).as_struct().schema().name.chars() {
+        for letter in self.as_struct().schema().name.chars() {
             if letter.is_ascii_uppercase() && !name.is_empty() {
                 name.push('_');
             }
@@ -49,11 +37,7 @@ impl MetadataRecord {
         let version = decode_varint_i16(&mut decoder, |version| {
             DecodeErrorKind::UnsupportedVersion(version as i16)
         })?;
-        let record = if type_id == UnregisterControllerRecord::SPEC.key {
-            UnregisterControllerRecord::decode(&mut decoder, version)?.into()
-        } else {
-            Self::read(&mut decoder, type_id, version)?
-        };
+        let record = Self::read(&mut decoder, type_id, version)?;
         decoder.finish()?;
         Ok((record, version))
     }
@@ -63,18 +47,9 @@ impl MetadataRecord {
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut encoder = Encoder::new();
         encoder.put_varint(METADATA_FRAME_VERSION);
-        let entry = MetadataEntry::from(self);
-        let type_id = match entry {
-            MetadataEntry::Record(record) => record.type_id(),
-            MetadataEntry::UnregisterController(_) => UnregisterControllerRecord::SPEC.key,
-        };
-        encoder.put_varint(type_id as u32);
+        encoder.put_varint(self.type_id() as u32);
         encoder.put_varint(version as u32);
-
-        match entry {
-            MetadataEntry::Record(record) => record.write(&mut encoder, version)?,
-            MetadataEntry::UnregisterController(record) => record.encode(&mut encoder, version)?,
-        }
+        self.write(&mut encoder, version)?;
         encoder.into_bytes()
     }
 }

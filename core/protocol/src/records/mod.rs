@@ -6,7 +6,6 @@
 //! then the key) and a value (its version as an `i16`, then the value). A null value is a
 //! tombstone.
 
-pub(crate) mod entry;
 mod frames;
 
 /// Defines an enum over all record types of a kind.

@@ -145,10 +145,7 @@ fn metadata(record: &Record) -> String {
         Ok((record, version)) => format!(
             "{{\"type\":\"{}\",\"version\":{version},\"data\":{}}}",
             record.type_name(),
-            record.unregistration().map_or_else(
-                || fields_json(record.as_struct(), version),
-                |unregistration| fields_json(&unregistration, version)
-            )
+            fields_json(record.as_struct(), version)
         ),
         Err(error) => format!("Error at {}, skipping. {error}", record.offset),
     }

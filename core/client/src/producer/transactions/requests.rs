@@ -417,7 +417,11 @@ fn offset_commit_request(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
         generation_id,
         member_id,
         topics: grouped(partitions)
-            .map(|(name, partitions)| TxnOffsetCommitRequestTopic { name, partitions })
+            .map(|(name, partitions)| TxnOffsetCommitRequestTopic {
+                name,
+                partitions,
+                ..Default::default()
+            })
             .collect(),
         ..Default::default()
     }

@@ -269,9 +269,7 @@ fn api_of(frame: &[u8]) -> Option<ApiKey> {
 
 /// Fails the login because of a request that is not allowed at this stage.
 fn refuse_unexpected_request<L>(frame: &[u8], stage: &str) -> Verdict<L> {
-    let api = frame.first_chunk().map_or("unknown", |key| {
-        ApiKey::name_on_wire(i16::from_be_bytes(*key))
-    });
+    let api = api_of(frame).map_or("unknown", ApiKey::name);
     Verdict::Fail(
         None,
         format!("Unexpected Kafka request of type {api} during SASL {stage}."),

@@ -1,11 +1,11 @@
 //! The rules of requests about groups of every kind, and their offsets.
 
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
-use ottla_protocol::messages::v4_4::{
+use ottla_protocol::messages::*;
+use ottla_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, StreamsGroupDescribeRequest,
     StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
-use ottla_protocol::messages::*;
 use ottla_protocol::{Str, Uuid};
 
 use super::{Denied, PermissionResult, RuleContext};

@@ -60,7 +60,7 @@ pub fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> 
         ApiKey::ConsumerGroupDescribe => gate.check(groups::consumer_group_describe),
         ApiKey::StreamsGroupHeartbeat => gate.check(groups::streams_group_heartbeat),
         ApiKey::StreamsGroupDescribe => gate.check(groups::streams_group_describe),
-        ApiKey::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => {
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
             gate.check(groups::update_topology_description)
         }
         ApiKey::ShareGroupHeartbeat => gate.check(groups::share_group_heartbeat),
@@ -104,7 +104,7 @@ pub fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> 
         ApiKey::CreateAcls => gate.check(needs_and_says::<CreateAclsRequest>(Alter)),
         ApiKey::DeleteAcls => gate.check(needs_and_says::<DeleteAclsRequest>(Alter)),
         ApiKey::UpdateFeatures => gate.check(needs_and_says::<UpdateFeaturesRequest>(Alter)),
-        ApiKey::UnregisterBroker if gate.request.key == ApiKey::UNREGISTER_CONTROLLER => {
+        ApiKey::UnregisterController => {
             gate.check(needs_and_says::<UnregisterControllerRequest>(Alter))
         }
         ApiKey::UnregisterBroker => gate.check(needs_and_says::<UnregisterBrokerRequest>(Alter)),

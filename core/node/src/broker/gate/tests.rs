@@ -78,7 +78,6 @@ fn every_version_of_every_api_is_guarded() {
             let request = &mut Request {
                 id: 0,
                 api,
-                key: api.key(),
                 version,
                 correlation_id: 0,
                 context,
@@ -101,44 +100,6 @@ fn every_version_of_every_api_is_guarded() {
             };
             assert_eq!(is_guarded, !OPEN.contains(&api), "{api} v{version}");
         }
-    }
-}
-
-#[test]
-fn a_request_is_never_shown_under_the_name_of_another_api() {
-    for (key, name, is_traced) in [
-        (64, "UnregisterBroker", true),
-        (93, "StreamsGroupTopologyDescriptionUpdate", true),
-        (94, "UnregisterController", false),
-    ] {
-        let (api, _) = ApiKey::on_wire(key).unwrap();
-        let context = RequestContext::anonymous("PLAINTEXT", "/h");
-        let request = Request {
-            id: 0,
-            api,
-            key,
-            version: 0,
-            correlation_id: 0,
-            context,
-            amendment: None,
-        };
-        assert_eq!(
-            request
-                .traced_api()
-                .map(|api| format!("{api:?}"))
-                .as_deref(),
-            is_traced.then_some(name)
-        );
-
-        let event = denial_event(&request.context, &request, "ALTER on it".to_owned());
-        assert!(format!("{event:?}").contains(name), "{event:?}");
-        let TraceEvent::AccessDenied { api, lacks, .. } = event else {
-            panic!("{name}")
-        };
-        assert_eq!(
-            denial_sentence("User:a", "h", api, &lacks),
-            format!("Principal = User:a is Denied ALTER on it from host = h for request = {name}")
-        );
     }
 }
 

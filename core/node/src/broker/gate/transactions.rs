@@ -2,8 +2,8 @@
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
-use ottla_protocol::messages::v4_4::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use ottla_protocol::messages::*;
+use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::{Denied, PermissionResult, RuleContext};
 use crate::authorizer::Operation::{

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ottla_log::LogStore;
-use ottla_protocol::messages::v4_4::api_versions_request::ApiVersionsRequest;
-use ottla_protocol::messages::v4_4::api_versions_response::{
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -47,20 +47,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         asked.client_software_name.detached(),
         asked.client_software_version.detached(),
     );
-    let mut offered: Vec<_> = env
+    let offered = env
         .apis
         .iter()
         .filter(|api| is_offered(env.config, api))
         .map(entry)
         .collect();
-    let unregister = env
-        .apis
-        .iter()
-        .find(|api| api.key == ApiKey::UnregisterBroker);
-    offered.extend(unregister.map(|api| ApiVersion {
-        api_key: ApiKey::UNREGISTER_CONTROLLER,
-        ..entry(api)
-    }));
     let response = describe(offered, env.published, request.version);
     Ok(Outcome::Reply(request.respond(&response, [])))
 }

@@ -15,7 +15,7 @@ use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 
 /// Decodes a request and forwards it to the controller, or refuses it if it has already timed out.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    let asked = ControllerRequest::decode(request.key, request, body)?;
+    let asked = ControllerRequest::decode(request.api, request, body)?;
     if asked.is_late() {
         return resume(request, asked.refusal(ErrorCode::RequestTimedOut));
     }
@@ -80,7 +80,7 @@ pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> H
         ControllerResponse::Failed(error) => return respond_with_error(request, error),
         other => other
             .frame(request)
-            .ok_or_else(|| format!("{}: another answer", request.name()))?,
+            .ok_or_else(|| format!("{}: another answer", request.api))?,
     };
     let throttle_ms = throttle_time(request, &frame);
     Ok(Outcome::Throttled(frame, throttle_ms))
@@ -109,7 +109,7 @@ fn respond_with_error<S: LogStore>(request: &Request, error: ErrorCode) -> Handl
         _ => {
             return Err(format!(
                 "{}: the metadata log failed with {error:?}",
-                request.name()
+                request.api
             ));
         }
     }))

@@ -7,14 +7,15 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
-use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_protocol::messages::delete_groups_request::DeleteGroupsRequest;
+use ottla_protocol::messages::delete_groups_response::{
+    DeletableGroupResult, DeleteGroupsResponse,
+};
 use ottla_protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_protocol::messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup};
 use ottla_protocol::messages::list_groups_response::ListGroupsResponse;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use ottla_protocol::messages::v4_4::delete_groups_request::DeleteGroupsRequest;
-use ottla_protocol::messages::v4_4::delete_groups_response::{self, DeleteGroupsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, group_heartbeat, group_offsets};
@@ -368,12 +369,10 @@ pub fn resume<S: LogStore>(
         }
         GroupResponse::ShareGroupHeartbeat { response, .. } => request.respond(&response, []),
         GroupResponse::StreamsGroupHeartbeat {
-            response,
-            acceptable_recovery_lag,
+            mut response,
             create,
         } => {
-            let response =
-                group_heartbeat::at_version(request.version, response, acceptable_recovery_lag);
+            group_heartbeat::fit_to_version(request.version, &mut response);
             if !create.is_empty() {
                 return Ok(group_heartbeat::create_internal_topics(
                     env, request, response, create,
@@ -484,22 +483,13 @@ impl PendingGroupAnswer {
             Self::Delete {
                 answers,
                 waiting: 0,
-            } => {
-                let results = answers.into_iter().map(|result| {
-                    delete_groups_response::DeletableGroupResult {
-                        group_id: result.group_id,
-                        error_code: result.error_code,
-                        error_message: None,
-                    }
-                });
-                Outcome::Reply(request.respond(
-                    &DeleteGroupsResponse {
-                        throttle_time_ms: 0,
-                        results: results.collect(),
-                    },
-                    [],
-                ))
-            }
+            } => Outcome::Reply(request.respond(
+                &DeleteGroupsResponse {
+                    throttle_time_ms: 0,
+                    results: answers,
+                },
+                [],
+            )),
             waiting => Outcome::Wait(Box::new(Pending::Group(waiting))),
         }
     }

@@ -9,11 +9,11 @@ mod streams;
 use bytes::Bytes;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
-use ottla_protocol::messages::v4_4::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ShareGroupDescribeRequest,
     ShareGroupDescribeResponse,
 };
+use ottla_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, group, group_heartbeat};

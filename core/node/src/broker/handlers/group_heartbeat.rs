@@ -6,8 +6,8 @@ mod form;
 use bytes::Bytes;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
+use ottla_protocol::messages::StreamsGroupHeartbeatResponse;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::v4_4::StreamsGroupHeartbeatResponse;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, CreateTopicsRequest, CreateTopicsResponse,
     ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
@@ -53,12 +53,7 @@ pub fn handle<S: LogStore>(
             )
         }
         GroupKind::Streams => {
-            // Version 1 differs only in its response.
-            let asked: StreamsGroupHeartbeatRequest = Request {
-                version: 0,
-                ..request.clone()
-            }
-            .decode(body)?;
+            let asked: StreamsGroupHeartbeatRequest = request.decode(body)?;
             (
                 asked.group_id.clone(),
                 form::streams(&asked),
@@ -115,37 +110,12 @@ pub(super) fn refuse_description<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Converts a coordinator's StreamsGroupHeartbeat response to the version of the request.
-pub(super) fn at_version(
-    version: i16,
-    mut latest: messages::StreamsGroupHeartbeatResponse,
-    acceptable_recovery_lag: i64,
-) -> StreamsGroupHeartbeatResponse {
-    if let (0, Some(statuses)) = (version, &mut latest.status) {
+/// Removes from a coordinator's StreamsGroupHeartbeat response what the request's version lacks.
+pub(super) fn fit_to_version(version: i16, response: &mut StreamsGroupHeartbeatResponse) {
+    if version > 0 {
+        response.acceptable_recovery_lag_legacy = 0;
+    } else if let Some(statuses) = &mut response.status {
         statuses.retain(|status| status.status_code != StreamsStatus::MissingClientTags as i8);
-    }
-
-    StreamsGroupHeartbeatResponse {
-        acceptable_recovery_lag_legacy: if version == 0 {
-            latest.acceptable_recovery_lag
-        } else {
-            0
-        },
-        acceptable_recovery_lag,
-        topology_description_required: false,
-        throttle_time_ms: latest.throttle_time_ms,
-        error_code: latest.error_code,
-        error_message: latest.error_message,
-        member_id: latest.member_id,
-        member_epoch: latest.member_epoch,
-        heartbeat_interval_ms: latest.heartbeat_interval_ms,
-        task_offset_interval_ms: latest.task_offset_interval_ms,
-        status: latest.status,
-        active_tasks: latest.active_tasks,
-        standby_tasks: latest.standby_tasks,
-        warmup_tasks: latest.warmup_tasks,
-        endpoint_information_epoch: latest.endpoint_information_epoch,
-        partitions_by_user_endpoint: latest.partitions_by_user_endpoint,
     }
 }
 

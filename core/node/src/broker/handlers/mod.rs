@@ -301,7 +301,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::StreamsGroupDescribe => {
             group_describe::handle(env, request, body, GroupKind::Streams)
         }
-        ApiKey::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => {
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
             group_heartbeat::refuse_description(env, request, body)
         }
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => sasl::handle(request, body),

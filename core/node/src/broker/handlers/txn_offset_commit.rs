@@ -7,10 +7,10 @@ use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::v4_4::txn_offset_commit_response::{
+use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use ottla_protocol::messages::v4_4::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::group_offsets::PendingCommit;
 use super::{Env, Handled, Outcome, Pending};
@@ -95,7 +95,7 @@ fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
 
     OffsetCommitRequest {
         group_id: asked.group_id,
-        generation_id_or_member_epoch: asked.generation_id_or_member_epoch,
+        generation_id_or_member_epoch: asked.generation_id,
         member_id: asked.member_id,
         group_instance_id: asked.group_instance_id,
         topics: topics.collect(),

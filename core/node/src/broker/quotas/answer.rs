@@ -74,7 +74,6 @@ mod tests {
         Request {
             id: 0,
             api,
-            key: api.key(),
             version,
             correlation_id: 7,
             context,

@@ -107,6 +107,7 @@ impl GroupCoordinator {
             results.push(DeletableGroupResult {
                 group_id: group_id.clone(),
                 error_code: outcome.err().map_or(0, ErrorCode::code),
+                error_message: None,
             });
         }
         GroupDecision::write(records, token, GroupResponse::DeleteGroups(results))

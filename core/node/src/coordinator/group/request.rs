@@ -152,8 +152,6 @@ pub enum GroupResponse {
     StreamsGroupHeartbeat {
         /// The response for the member.
         response: StreamsGroupHeartbeatResponse,
-        /// The field that version 1 adds to the response.
-        acceptable_recovery_lag: i64,
         /// For the controller: the internal topics that are missing.
         create: Vec<CreatableTopic>,
     },
@@ -254,6 +252,7 @@ impl GroupRequest {
                     .map(|group| DeletableGroupResult {
                         group_id: group.clone(),
                         error_code,
+                        error_message: None,
                     })
                     .collect(),
             ),
@@ -396,7 +395,6 @@ impl GroupKind {
                     error_message,
                     ..Default::default()
                 },
-                acceptable_recovery_lag: -1,
                 create: Vec::new(),
             },
         }

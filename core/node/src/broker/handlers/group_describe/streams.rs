@@ -2,7 +2,7 @@
 
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
-use ottla_protocol::messages::v4_4::streams_group_describe_response::{
+use ottla_protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,
     TopicInfo, Topology,
 };

@@ -187,6 +187,7 @@ fn librdkafka_finds_a_dead_leader_listed_beside_its_successor() {
         let greeting = ApiVersionsRequest {
             client_software_name,
             client_software_version,
+            ..Default::default()
         };
         world.handle(now, received(3, None, &greeting));
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ottla_base::ids::{TopicIdPartition, grouped};
 use ottla_base::tree::IntoTree as _;
 use ottla_log::LogStore;
+use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as AlteredPartition,
     AlterShareGroupOffsetsResponseTopic as AlteredTopic,
@@ -16,7 +17,6 @@ use ottla_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
 };
-use ottla_protocol::messages::v4_4::DeleteGroupsRequest;
 use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,

@@ -105,7 +105,6 @@ impl Draft {
             self.leave(&member_id, request.instance_id.as_ref(), member_epoch)?;
             return Ok(GroupResponse::StreamsGroupHeartbeat {
                 response,
-                acceptable_recovery_lag: -1,
                 create: Vec::new(),
             });
         }
@@ -153,9 +152,9 @@ impl Draft {
         response.member_epoch = current.epoch;
         response.heartbeat_interval_ms = self.setting("heartbeat.interval.ms");
         response.task_offset_interval_ms = self.setting("task.offset.interval.ms");
-        let acceptable_recovery_lag = self.settings().value("streams.acceptable.recovery.lag");
+        response.acceptable_recovery_lag = self.settings().value("streams.acceptable.recovery.lag");
         if let Some(lag) = acceptable_lag {
-            response.acceptable_recovery_lag = lag;
+            response.acceptable_recovery_lag_legacy = lag;
             response.task_offset_interval_ms = response.heartbeat_interval_ms;
         }
 
@@ -187,11 +186,7 @@ impl Draft {
         } else {
             Vec::new()
         };
-        Ok(GroupResponse::StreamsGroupHeartbeat {
-            response,
-            acceptable_recovery_lag,
-            create,
-        })
+        Ok(GroupResponse::StreamsGroupHeartbeat { response, create })
     }
 
     /// Returns the topology's task and partition counts, cached until the metadata changes.

@@ -138,6 +138,7 @@ fn epoch(kind: GroupKind, value: GroupEpoch) -> GroupValue {
                 metadata_hash,
                 validated_topology_epoch,
                 last_assignment_configs,
+                ..Default::default()
             }
             .into()
         }
