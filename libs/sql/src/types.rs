@@ -39,6 +39,8 @@ pub enum Type {
     Array(Box<Type>),
     Map(Box<Type>, Box<Type>),
     Struct(Vec<(String, Type)>),
+    /// A type that ksqlDB lacks, such as `JSON` or `INTERVAL`.
+    Labelled(Label),
 }
 
 impl Type {
@@ -77,7 +79,7 @@ impl Type {
     /// Returns the type's name without parameters, such as `ARRAY`.
     pub fn name(&self) -> &'static str {
         match self {
-            _ if let Some(label) = self.label() => label.name(),
+            Type::Labelled(label) => label.name(),
             Type::Boolean => "BOOLEAN",
             Type::Integer => "INTEGER",
             Type::BigInt => "BIGINT",
@@ -106,7 +108,7 @@ impl Type {
 
     /// Checks whether the type is anything but an ARRAY, MAP or STRUCT.
     pub fn is_primitive(&self) -> bool {
-        !matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_)) || self.label().is_some()
+        !matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_))
     }
 
     /// Returns the rank of a numeric type. A number widens implicitly to any higher rank.
@@ -140,7 +142,7 @@ impl Type {
             Type::Double => Schema::float64(),
             Type::Decimal { precision, scale } => Schema::decimal(*scale as i32)
                 .with_parameter(Schema::PRECISION, precision.to_string()),
-            Type::String => Schema::string(),
+            Type::String | Type::Labelled(_) => Schema::string(),
             Type::Bytes => Schema::bytes(),
             Type::Date => Schema::date(),
             Type::Time => Schema::time(),
@@ -203,7 +205,7 @@ impl Type {
             },
             Type::Array(element) => Type::array(element.with_carry()),
             Type::Map(key, value) => Type::map(key.with_carry(), value.with_carry()),
-            Type::Struct(fields) if self.label().is_none() => Type::Struct(
+            Type::Struct(fields) => Type::Struct(
                 fields
                     .iter()
                     .map(|(name, ty)| (name.clone(), ty.with_carry()))
@@ -265,7 +267,7 @@ impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
-            _ if self.label().is_some() || *self == Type::NUMERIC => return Ok(()),
+            _ if *self == Type::NUMERIC => return Ok(()),
             Type::Decimal { precision, scale } => return write!(f, "({precision}, {scale})"),
             Type::Array(element) => f.write_str("<").and_then(|()| element.fmt(f))?,
             Type::Map(key, value) => {

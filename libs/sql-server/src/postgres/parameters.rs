@@ -211,7 +211,7 @@ pub(super) fn decode_parameter(bytes: Option<&[u8]>, ty: &Pg, is_binary: bool) -
             )
         }
         (Type::String, _) => string(&text).kind,
-        (Type::Array(_) | Type::Struct(_), _) => time(text),
+        (Type::Array(_) | Type::Struct(_) | Type::Labelled(_), _) => time(text),
         _ => return None,
     })
 }

@@ -52,7 +52,6 @@ fn can_cast(from: &Type, to: &Type) -> bool {
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
             can_cast(from_key, to_key) && can_cast(from, to)
         }
-        _ if from.is(Label::Interval) || to.is(Label::Interval) => false,
         (Type::Struct(from), Type::Struct(to)) => to.iter().all(|(name, to)| {
             from.iter()
                 .all(|(field, from)| field != name || can_cast(from, to))
@@ -201,9 +200,7 @@ fn convert(
                 java::hash_map(converted)
             })
         }
-        (Value::Struct(values), Type::Struct(from), whole @ Type::Struct(to))
-            if whole.label().is_none() =>
-        {
+        (Value::Struct(values), Type::Struct(from), Type::Struct(to)) => {
             let fields = to.iter().map(|(name, to)| {
                 match from
                     .iter()
@@ -354,7 +351,7 @@ pub(crate) fn parse(text: &str, to: &Type) -> Option<Value> {
         Type::Date => Value::Date(values::parse_date(trimmed)?),
         Type::Time => Value::Time(values::parse_time(trimmed)?),
         Type::Timestamp => Value::Timestamp(values::parse_timestamp(trimmed)?),
-        Type::Array(_) | Type::Map(..) | Type::Struct(_) => return None,
+        Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Labelled(_) => return None,
     })
 }
 

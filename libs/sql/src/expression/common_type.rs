@@ -46,7 +46,6 @@ pub(crate) fn widen(left: &Type, right: &Type) -> Option<Type> {
             other.clone()
         }
         _ if left.base().is_number() && right.base().is_number() => Type::BigInt,
-        _ if left.label().or(right.label()).is_some() => return None,
         (Type::Array(left), Type::Array(right)) => Type::array(widen(left, right)?),
         (Type::Map(left_key, left), Type::Map(right_key, right)) => {
             Type::map(widen(left_key, right_key)?, widen(left, right)?)

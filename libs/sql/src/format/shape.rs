@@ -352,7 +352,6 @@ fn logical_type(schema: &Schema) -> Option<Meaning> {
 /// `leaf` merges any pair that is not two structs, two arrays or two maps.
 pub(super) fn merge_types(newer: Type, older: Type, leaf: fn(Type, Type) -> Type) -> Type {
     match (newer, older) {
-        (newer, older) if newer.label().or(older.label()).is_some() => leaf(newer, older),
         (Type::Struct(fields), Type::Struct(older)) => {
             let mut fields: IndexMap<_, _> = fields.into_iter().collect();
             for (name, ty) in older {

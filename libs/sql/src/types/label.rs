@@ -1,13 +1,10 @@
 //! The types that expressions can have, and the columns of topics cannot.
-//!
-//! Programs match on all variants of [`Type`], so it can gain none. Such a type is a struct of its
-//! base and of [`MARK`], which no statement and no schema can make.
 
 use super::{MAX_PRECISION, Type};
 
 /// A special SQL type that ksqlDB lacks, such as `JSON` or `INTERVAL`. Its values are stored as
 /// those of its [base](Type::base) type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Label {
     /// `INTERVAL`, which has no base type: see `values::Interval`.
     Interval,
@@ -24,13 +21,6 @@ pub enum Label {
     /// `REGPROC`: the OID of a function, shown as its name.
     Procedure,
 }
-
-/// The marker of a labelled type: a decimal that [`Type::decimal`] refuses. A field name would not
-/// work, since users can choose any name.
-const MARK: Type = Type::Decimal {
-    precision: 0,
-    scale: MAX_PRECISION + 1,
-};
 
 const LABELS: &[(Label, &str, Type)] = &[
     (Label::Interval, "INTERVAL", Type::String),
@@ -63,11 +53,9 @@ impl Label {
         LABELS[self as usize].2 == Type::BigInt
     }
 
-    /// Returns the SQL type that this label names, such as `INTERVAL` or `JSON`. `Type` has no
-    /// variant for such types, so the result is a specially marked struct type.
+    /// Returns the SQL type that this label names, such as `INTERVAL` or `JSON`.
     pub fn ty(self) -> Type {
-        let base = LABELS[self as usize].2.clone();
-        Type::Struct([base, MARK].map(|ty| (self.name().to_owned(), ty)).into())
+        Type::Labelled(self)
     }
 }
 
@@ -82,21 +70,15 @@ impl Type {
     /// for any of ksqlDB's own types.
     pub fn label(&self) -> Option<Label> {
         match self {
-            Type::Struct(fields)
-                if let [(name, _), (_, mark)] = &fields[..]
-                    && *mark == MARK =>
-            {
-                Label::from_name(name)
-            }
+            Type::Labelled(label) => Some(*label),
             _ => None,
         }
     }
 
-    /// Returns the fields of a struct, or `None` for any other type, including a special type such
-    /// as `INTERVAL` that is only encoded as a struct.
+    /// Returns the fields of a struct, or `None` for any other type.
     pub(crate) fn fields(&self) -> Option<&[(String, Type)]> {
         match self {
-            Type::Struct(fields) if self.label().is_none() => Some(fields),
+            Type::Struct(fields) => Some(fields),
             _ => None,
         }
     }
@@ -165,7 +147,7 @@ impl Type {
         match self {
             Type::Array(element) => Type::array(element.with_leaves(leaf)),
             Type::Map(key, value) => Type::map(key.with_leaves(leaf), value.with_leaves(leaf)),
-            Type::Struct(fields) if self.label().is_none() => Type::Struct(
+            Type::Struct(fields) => Type::Struct(
                 fields
                     .iter()
                     .map(|(name, ty)| (name.clone(), ty.with_leaves(leaf)))

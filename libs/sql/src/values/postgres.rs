@@ -226,7 +226,7 @@ pub(crate) fn format_json(value: &Value, ty: &Type, zone: &SessionZone) -> Strin
                 )
             )
         }
-        (Value::Struct(values), Type::Struct(fields)) if ty.label().is_none() => {
+        (Value::Struct(values), Type::Struct(fields)) => {
             format!(
                 "{{{}}}",
                 list(
