@@ -148,8 +148,7 @@ fn find_in_dialect(name: &str, is_postgres: bool) -> Option<&'static Function> {
 
 /// Checks whether `name` is an aggregate function.
 pub fn is_aggregate(name: &str) -> bool {
-    name == crate::syntax::extension::AGGREGATE
-        || find(name).is_some_and(|function| function.kind() == Kind::Aggregate)
+    find(name).is_some_and(|function| function.kind() == Kind::Aggregate)
 }
 
 /// Checks whether `name` is a table function.

@@ -185,7 +185,7 @@ fn members(
 ) -> Result<Vec<(String, Option<String>)>> {
     let mut scope =
         Explosion::new(scope, [base])?.map_or_else(|| scope.clone(), |explosion| explosion.scope);
-    for call in find_calls(&scope, [base], functions::is_aggregate)? {
+    for call in find_calls(&scope, [base], Expr::is_aggregate_call)? {
         let ty = Aggregate::new(&scope, &call)?.ty().clone();
         scope.push(Column::new(None, "", ty).computed(call));
     }
@@ -237,18 +237,18 @@ fn sampled_map_keys<'a>(
 }
 
 /// Finds the distinct calls of certain functions, such as aggregates, in the expressions `outputs`.
-/// `is_wanted` selects functions by name; a call nested in a selected call is skipped. Column names
-/// in the result are qualified with their source.
+/// `is_wanted` selects the calls; one nested in a selected call is skipped. Column names in
+/// the result are qualified with their source.
 pub(crate) fn find_calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
-    is_wanted: fn(&str) -> bool,
+    is_wanted: fn(&Expr) -> bool,
 ) -> Result<Vec<Expr>> {
     let mut pending: Vec<&Expr> = outputs.into_iter().collect();
     pending.reverse();
     let mut found = Vec::new();
     while let Some(expr) = pending.pop() {
-        if matches!(&expr.kind, ExprKind::Call { name, .. } if is_wanted(&name.text)) {
+        if is_wanted(expr) {
             let call = scope.qualify(expr)?;
             if !found.contains(&call) {
                 found.push(call);
@@ -298,7 +298,7 @@ impl Grouping {
             grouping.keys.push(key);
         }
 
-        for call in find_calls(input, outputs, functions::is_aggregate)? {
+        for call in find_calls(input, outputs, Expr::is_aggregate_call)? {
             let aggregate = Aggregate::new(input, &call)?;
             let column = Column::new(None, "", aggregate.ty().clone()).computed(call);
             grouping
@@ -331,7 +331,7 @@ impl Explosion {
             scope: input.clone(),
             functions: Vec::new(),
         };
-        for call in find_calls(input, outputs, functions::is_table_function)? {
+        for call in find_calls(input, outputs, Expr::is_table_call)? {
             let function = Compiler::compile_with(input, &call, functions::compile_table_call)?;
             if let Some(ty) = function.ty() {
                 explosion.scope.push_with_times(

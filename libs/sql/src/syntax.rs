@@ -5,7 +5,7 @@
 //! as SQL that parses to an equal node.
 
 mod expr;
-pub(crate) mod extension;
+mod extension;
 mod lexer;
 mod parser;
 mod print;
@@ -15,6 +15,7 @@ pub(crate) mod select;
 mod statement;
 
 pub use expr::*;
+pub use extension::{FilteredCall, FrameBound, SubqueryUsage, Unit, WindowSpec};
 pub use lexer::words;
 pub use lexer::{KEYWORDS, RESERVED};
 pub use parser::{

@@ -465,7 +465,7 @@ impl<'a> Planner<'a> {
 
     /// Evaluates a constant, such as that of `LIMIT`, `OFFSET` or a frame bound.
     fn constant(&self, expr: &Expr) -> Result<Value> {
-        if expr.walk().any(|node| node.extension().is_some()) {
+        if expr.walk().any(Expr::is_extension) {
             return Err(Error::not_built("A subquery as a count").at(expr.span));
         }
         let mut context = self.scope.context(self.now_ms, 0);

@@ -12,7 +12,7 @@ use super::operator::{ExecutionContext, Project, StopReason, Tree};
 use super::planner::{PlannedBlock, UntypedColumns, conversions};
 use crate::error::state;
 use crate::expression::{self, Context, Node, standard_type, widen_for_times};
-use crate::syntax::extension::SubqueryUsage;
+use crate::syntax::SubqueryUsage;
 use crate::values::{are_alike_by_standard, standard_order};
 use crate::{Error, Result, Type, Value};
 

@@ -1,10 +1,10 @@
 //! Compiles a syntax tree into a typed expression.
 
-use crate::syntax::extension::is_pseudo_function;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use super::common_type::{decimal_type, parse_literal, unify, unify_results};
+use super::extension::{misplaced_extension_error, outer_value};
 use super::predicate::PartialComparison;
 use super::{Expression, Frame, Node, Operation, Scope, arithmetic, cast, postgres};
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
@@ -136,7 +136,6 @@ impl<'a> Compiler<'a> {
             ExprKind::Array(elements) => self.array(elements),
             ExprKind::Map(entries) => self.map(entries),
             ExprKind::Struct(fields) => self.structure(fields),
-            ExprKind::Call { name, .. } if is_pseudo_function(name) => self.extension(expr),
             ExprKind::Call {
                 name, arguments, ..
             } if let ("JSON_GET" | "JSON_GET_TEXT", [base, key]) =
@@ -150,6 +149,19 @@ impl<'a> Compiler<'a> {
                 distinct,
             } => functions::compile_call(self, name, arguments, *distinct),
             ExprKind::Parameter(number) => self.parameter(*number, expr),
+            ExprKind::TryCast { value, to } => self.try_cast(value, to),
+            ExprKind::Quantified {
+                value,
+                operator,
+                is_all,
+                array,
+            } => self.quantified(value, *operator, *is_all, array),
+            ExprKind::Planned { id, arguments } => self.subquery(*id, arguments),
+            ExprKind::Outer { slot, ty, times } => outer_value(*slot, ty, times.as_ref()),
+            ExprKind::Row(_)
+            | ExprKind::Aggregate(_)
+            | ExprKind::Over(..)
+            | ExprKind::Subquery { .. } => misplaced_extension_error(expr),
             ExprKind::Lambda { .. } | ExprKind::Unit(_) => misplaced_expression_error(expr),
         };
         node.map_err(|error| error.at(expr.span))

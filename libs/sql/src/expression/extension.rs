@@ -6,8 +6,7 @@ use std::sync::PoisonError;
 
 use super::{Compiler, Context, Node, Operation};
 use crate::error::state;
-use crate::syntax::Expr;
-use crate::syntax::extension::Extension;
+use crate::syntax::{Expr, ExprKind};
 use crate::{Error, Result, Type, Value};
 
 /// A subquery in an expression, evaluated as a function of the values that it reads from its
@@ -28,68 +27,63 @@ pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
 }
 
 impl Compiler<'_> {
-    /// Compiles a construct that only bounded queries have, such as a subquery, `ANY` or
-    /// `TRY_CAST`.
-    pub(super) fn extension(&mut self, expr: &Expr) -> Result<Node> {
-        let subquery = |id: usize| {
-            self.scope
-                .subqueries
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get(id)
-                .cloned()
-        };
+    /// Compiles a use of the scope's subquery number `id`.
+    pub(super) fn subquery(&mut self, id: usize, arguments: &[Expr]) -> Result<Node> {
+        let subquery = self
+            .scope
+            .subqueries
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(id)
+            .cloned();
+        let subquery = subquery.ok_or_else(misplaced_subquery_error)?;
 
-        match expr.extension() {
-            Some(Extension::Planned(id, arguments)) if let Some(subquery) = subquery(id) => {
-                let mut arguments = self.nodes(&arguments)?;
-                let ty = subquery.bind(&mut arguments)?;
-                Ok(Node::new(Operation::Subquery(subquery, arguments), ty))
-            }
-            Some(Extension::Outer(slot, ty, times)) => Ok(Node {
-                times: times.map(Box::new),
-                ..Node::new(Operation::Outer(slot), ty)
-            }),
-            Some(Extension::Quantified(value, operator, is_all, array)) => {
-                self.quantified(&value, operator, is_all, &array)
-            }
-            Some(Extension::TryCast(value, to)) => Ok(
-                match self
-                    .node(&value)
-                    .and_then(|node| self.cast_node(node, &to))?
-                {
-                    Node {
-                        operation: Operation::Cast(value, _),
-                        ty,
-                        times,
-                    } => Node {
-                        operation: Operation::TryCast(value),
-                        ty,
-                        times,
-                    },
-                    constant => constant,
-                },
-            ),
-            Some(Extension::Aggregate(_)) => Err(Error::invalid(
-                "An aggregate may stand in the select list or in HAVING, and not inside another.",
-            )
-            .with_state(state::GROUPING)),
-            Some(Extension::Over(..)) => Err(Error::invalid(
-                "OVER may stand in the select list, QUALIFY or ORDER BY, and not inside another.",
-            )),
-            Some(Extension::Row(_)) => Err(Error::not_built(
-                "A list of values anywhere but before =, <> or IN",
-            )),
-            // A tree that a program has made may name a function in lower case.
-            _ => {
-                let (name, arguments) = expr.as_call().unwrap_or_default();
-                crate::functions::compile_call(
-                    self,
-                    &crate::syntax::Name::new(name),
-                    arguments,
-                    false,
-                )
-            }
-        }
+        let mut arguments = self.nodes(arguments)?;
+        let ty = subquery.bind(&mut arguments)?;
+        Ok(Node::new(Operation::Subquery(subquery, arguments), ty))
     }
+
+    /// Compiles `TRY_CAST`, which gives NULL where a cast fails.
+    pub(super) fn try_cast(&mut self, value: &Expr, to: &Type) -> Result<Node> {
+        let value = self.node(value)?;
+        Ok(match self.cast_node(value, to)? {
+            Node {
+                operation: Operation::Cast(value, _),
+                ty,
+                times,
+            } => Node {
+                operation: Operation::TryCast(value),
+                ty,
+                times,
+            },
+            constant => constant,
+        })
+    }
+}
+
+/// Compiles the reading of an enclosing query's value from its `slot` in the context.
+pub(super) fn outer_value(slot: usize, ty: &Type, times: Option<&Type>) -> Result<Node> {
+    Ok(Node {
+        times: times.cloned().map(Box::new),
+        ..Node::new(Operation::Outer(slot), ty.clone())
+    })
+}
+
+/// Fails for a form that the planner replaces wherever it is allowed.
+pub(super) fn misplaced_extension_error(expr: &Expr) -> Result<Node> {
+    Err(match expr.kind {
+        ExprKind::Aggregate(_) => Error::invalid(
+            "An aggregate may stand in the select list or in HAVING, and not inside another.",
+        )
+        .with_state(state::GROUPING),
+        ExprKind::Over(..) => Error::invalid(
+            "OVER may stand in the select list, QUALIFY or ORDER BY, and not inside another.",
+        ),
+        ExprKind::Row(_) => Error::not_built("A list of values anywhere but before =, <> or IN"),
+        _ => misplaced_subquery_error(),
+    })
+}
+
+fn misplaced_subquery_error() -> Error {
+    Error::not_built("In this place, a subquery")
 }

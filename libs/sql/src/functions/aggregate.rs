@@ -19,7 +19,6 @@ use super::{Category, Form, Function, Implementation, NUMBERS, ORDERED, overload
 use crate::expression::{
     Compiler, Context, EvaluationError, Expression, Node, Operation, Rules, Scope, fail,
 };
-use crate::syntax::extension::Extension;
 use crate::syntax::{Expr, ExprKind, Order};
 use crate::values::SessionZone;
 use crate::{Error, Result, Type, Value};
@@ -240,11 +239,11 @@ impl Aggregate {
 
     /// Compiles an aggregate call by resolving its overload and creating its implementation.
     fn bind(scope: &Scope, call: &Expr) -> Result<Aggregate> {
-        if let Some(Extension::Aggregate(call)) = call.extension() {
+        if let ExprKind::Aggregate(call) = &call.kind {
             return Ok(Aggregate {
                 filter: call.filter.clone(),
                 order: call.order.clone(),
-                ..Aggregate::bind(scope, &call.into_plain_call())?
+                ..Aggregate::bind(scope, &call.clone().into_plain_call())?
             });
         }
 

@@ -6,7 +6,6 @@ use super::{Plan, comma_separated};
 use crate::catalog::{Source, SourceWindow, WINDOW_BOUNDS};
 use crate::expression::{Column, Expression, Scope};
 use crate::format::Format;
-use crate::functions::is_aggregate;
 use crate::select::Grouping;
 use crate::syntax::{Emit, Expr, ExprKind, Query, SourceKind, Window, WindowKind};
 use crate::{Error, ErrorKind, Result, Type};
@@ -113,8 +112,9 @@ impl Clauses {
 
     /// Returns the aggregate calls in the selected values and `HAVING`.
     fn calls<'a>(&'a self, values: &'a [(String, Expr)]) -> impl Iterator<Item = &'a Expr> {
-        let is_call = |expr: &&Expr| matches!(&expr.kind, ExprKind::Call { name, .. } if is_aggregate(&name.text));
-        self.outputs(values).flat_map(Expr::walk).filter(is_call)
+        self.outputs(values)
+            .flat_map(Expr::walk)
+            .filter(|expr| expr.is_aggregate_call())
     }
 
     /// Returns the expressions whose input columns an aggregation may write to a state store or an

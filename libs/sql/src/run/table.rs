@@ -398,7 +398,7 @@ fn lookup_key_value(expr: &Expr, column: &Column) -> Option<Value> {
     };
     let is_fixed = !expr
         .walk()
-        .any(|expr| matches!(expr.kind, ExprKind::Call { .. }));
+        .any(|expr| matches!(expr.kind, ExprKind::Call { .. }) || expr.is_extension());
     if !is_exact || !is_fixed {
         return None;
     }

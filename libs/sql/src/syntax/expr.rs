@@ -2,6 +2,7 @@
 
 use bigdecimal::BigDecimal;
 
+use super::{FilteredCall, SubqueryUsage, WindowSpec};
 use crate::{Result, Span, Type};
 
 /// An identifier. Its text is in upper case unless it was quoted.
@@ -110,6 +111,46 @@ pub enum ExprKind {
     },
     /// A time unit such as `DAYS`. Valid only as an argument of a call.
     Unit(TimeUnit),
+    /// `(a, b)`
+    Row(Vec<Expr>),
+    TryCast {
+        value: Box<Expr>,
+        to: Type,
+    },
+    /// `value > ANY (array)`, or `ALL`.
+    Quantified {
+        value: Box<Expr>,
+        operator: Comparison,
+        is_all: bool,
+        array: Box<Expr>,
+    },
+    /// A call of an aggregate with `ORDER BY` or `FILTER`.
+    Aggregate(Box<FilteredCall>),
+    /// A call with `OVER`.
+    Over(Box<FilteredCall>, Box<WindowSpec>),
+    /// A subquery as it was parsed.
+    Subquery {
+        usage: SubqueryUsage,
+        /// The index of its block in the statement.
+        block: usize,
+        /// The values that `IN` looks for.
+        sought: Vec<Expr>,
+    },
+    /// A subquery that has been planned.
+    Planned {
+        /// Its index in the scope.
+        id: usize,
+        /// The values that it reads from enclosing queries, then those that `IN` looks for.
+        arguments: Vec<Expr>,
+    },
+    /// A value of an enclosing query.
+    Outer {
+        /// Its slot in the context.
+        slot: usize,
+        ty: Type,
+        /// Its implied time type.
+        times: Option<Type>,
+    },
 }
 
 /// A constant written in SQL text: NULL, a boolean, a number or a string.
@@ -187,28 +228,36 @@ impl TimeUnit {
 
 /// Lists the operands of a node, as shared or as mutable references.
 macro_rules! operands {
-    ($kind:expr, $iter:ident, $($mutable:tt)?) => {
+    ($kind:expr, $iter:ident, $operands:ident, $($mutable:tt)?) => {
         match $kind {
             ExprKind::Literal(_)
             | ExprKind::Parameter(_)
             | ExprKind::Column { .. }
             | ExprKind::Variable(_)
+            | ExprKind::Outer { .. }
             | ExprKind::Unit(_) => Vec::new(),
             ExprKind::Field { base: only, .. }
             | ExprKind::Negate(only)
             | ExprKind::Not(only)
             | ExprKind::IsNull(only)
             | ExprKind::Cast { value: only, .. }
+            | ExprKind::TryCast { value: only, .. }
             | ExprKind::Lambda { body: only, .. } => vec![only],
             ExprKind::Subscript { base: left, index: right }
             | ExprKind::Arithmetic { left, right, .. }
             | ExprKind::Compare { left, right, .. }
+            | ExprKind::Quantified { value: left, array: right, .. }
             | ExprKind::Like { value: left, pattern: right, .. } => vec![left, right],
             ExprKind::And(all)
             | ExprKind::Or(all)
             | ExprKind::Concat(all)
             | ExprKind::Array(all)
+            | ExprKind::Row(all)
+            | ExprKind::Subquery { sought: all, .. }
+            | ExprKind::Planned { arguments: all, .. }
             | ExprKind::Call { arguments: all, .. } => all.$iter().collect(),
+            ExprKind::Aggregate(call) => call.$operands().collect(),
+            ExprKind::Over(call, window) => call.$operands().chain(window.$operands()).collect(),
             ExprKind::Between { value, low, high } => vec![value, low, high],
             ExprKind::In { value, list } => [&$($mutable)? **value].into_iter().chain(list).collect(),
             ExprKind::Case { operand, branches, otherwise } => (operand.$iter().map(|e| &$($mutable)? **e))
@@ -314,12 +363,12 @@ impl Expr {
 
     /// Returns the direct operands, from left to right.
     pub fn operands(&self) -> Vec<&Expr> {
-        operands!(&self.kind, iter,)
+        operands!(&self.kind, iter, operands,)
     }
 
     /// Returns the direct operands mutably, from left to right.
     pub fn operands_mut(&mut self) -> Vec<&mut Expr> {
-        operands!(&mut self.kind, iter_mut, mut)
+        operands!(&mut self.kind, iter_mut, operands_mut, mut)
     }
 
     /// Iterates over this expression and its descendants, parents first and from left to right.

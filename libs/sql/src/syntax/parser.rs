@@ -112,7 +112,7 @@ struct Parser<'a> {
     /// True in a plain `SELECT`, which reserves fewer words: it may read a topic whose fields were
     /// not named with ksqlDB's keywords in mind.
     is_select: bool,
-    /// True in a bounded query, which may have subqueries and the other forms of `extension`.
+    /// True in a bounded query, which may have subqueries and windows.
     is_bounded: bool,
     select: Select,
     /// The `WITH` queries that are in scope, as indexes into `select.named`.

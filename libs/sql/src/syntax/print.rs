@@ -5,7 +5,6 @@ mod statement;
 use std::borrow::Cow;
 use std::fmt::{self, Display, Formatter};
 
-use super::extension::is_pseudo_function;
 use super::lexer::{is_reserved, is_word_letter};
 use super::{
     Arithmetic, Comparison, Emit, Expr, ExprKind, Join, JoinKind, Literal, Name, Order, Query,
@@ -264,7 +263,14 @@ impl Expr {
                 )
             }
             // The extensions of bounded queries are printed only in messages.
-            ExprKind::Call { name, .. } if is_pseudo_function(name) => f.write_str("(…)"),
+            ExprKind::Row(_)
+            | ExprKind::TryCast { .. }
+            | ExprKind::Quantified { .. }
+            | ExprKind::Aggregate(_)
+            | ExprKind::Over(..)
+            | ExprKind::Subquery { .. }
+            | ExprKind::Planned { .. }
+            | ExprKind::Outer { .. } => f.write_str("(…)"),
             ExprKind::Call {
                 name, arguments, ..
             } if arguments.is_empty() && name.text == "COUNT" => f.write_str("COUNT(*)"),

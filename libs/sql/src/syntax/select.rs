@@ -64,7 +64,7 @@ pub(crate) struct Clauses {
     pub grouping_sets: Vec<Vec<usize>>,
     pub qualify: Option<Expr>,
     /// The definitions of `WINDOW name AS (…)`.
-    pub windows: Vec<(Name, Expr)>,
+    pub windows: Vec<(Name, super::WindowSpec)>,
 }
 
 /// One relation in a `FROM` clause, with its column aliases and the `USING` columns of its join.
@@ -142,7 +142,7 @@ impl Select {
         let is_plain = clauses.from.iter().all(is_input)
             && clauses.grouping_sets.is_empty()
             && clauses.distinct_on.is_empty();
-        (is_plain && !self.has(|expr| expr.extension().is_some())).then_some(query)
+        (is_plain && !self.has(Expr::is_extension)).then_some(query)
     }
 
     /// Checks whether any expression, at any depth, satisfies `is_wanted`.
@@ -185,7 +185,11 @@ impl Select {
                     },
                 ) => {
                     all.extend(query.expressions_mut().chain(distinct_on).chain(qualify));
-                    all.extend(windows.iter_mut().map(|(_, window)| window));
+                    all.extend(
+                        windows
+                            .iter_mut()
+                            .flat_map(|(_, window)| window.operands_mut()),
+                    );
                     for item in from {
                         if let Origin::Function { call, .. } = &mut item.origin {
                             all.push(call);

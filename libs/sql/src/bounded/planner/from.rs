@@ -10,9 +10,8 @@ use super::{Pipeline, PlannedBlock, Planner};
 use crate::bounded::Input;
 use crate::catalog::{self, is_reserved};
 use crate::expression::{Column, Compiler, Expression, Scope};
-use crate::syntax::extension::SubqueryUsage;
 use crate::syntax::select::{FromItem, Origin};
-use crate::syntax::{Comparison, Expr, ExprKind, JoinKind, Name, Query, SourceKind};
+use crate::syntax::{Comparison, Expr, ExprKind, JoinKind, Name, Query, SourceKind, SubqueryUsage};
 use crate::{Error, Result, Type, functions};
 
 /// The tables and subqueries of a `FROM` clause, with the names by which the columns of their
@@ -230,10 +229,7 @@ impl Planner<'_> {
     ) -> Result<ResolvedFromItem> {
         let mut call = self.bind(call, space, &[])?;
         as_table_function(&mut call);
-        if !call
-            .as_call()
-            .is_some_and(|(name, _)| functions::is_table_function(name))
-        {
+        if !call.is_table_call() {
             call = Expr::call("EXPLODE", vec![Expr::new(ExprKind::Array(vec![call]))]);
         }
 

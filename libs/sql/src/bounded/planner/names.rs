@@ -9,8 +9,7 @@ use super::{PlannedBlock, Planner};
 use crate::bounded::operator::Limit;
 use crate::bounded::subquery::Subquery;
 use crate::expression::Scope;
-use crate::syntax::extension::{Extension, SubqueryUsage};
-use crate::syntax::{Expr, ExprKind, Name};
+use crate::syntax::{Expr, ExprKind, Name, SubqueryUsage, WindowSpec};
 use crate::{ErrorKind, Result, Type, select};
 
 /// The functions that standard SQL writes without parentheses. A column of that name shadows them.
@@ -131,8 +130,13 @@ impl Planner<'_> {
             if let ExprKind::Column { source, name } = &expr.kind {
                 expr.kind = self.resolve(source.as_ref(), name, space, aliases)?.kind;
                 self.count_copy(expr)?;
-            } else if let Some(Extension::Subquery(usage, block, sought)) = expr.extension() {
-                let sought = self.bind_all(&sought, space, aliases)?;
+            } else if let &ExprKind::Subquery {
+                usage,
+                block,
+                ref sought,
+            } = &expr.kind
+            {
+                let sought = self.bind_all(sought, space, aliases)?;
                 let (planned, outer) = self.plan_subquery(space, block)?;
                 expr.kind = self.register_subquery(usage, planned, outer, sought).kind;
             } else {
@@ -143,6 +147,19 @@ impl Planner<'_> {
             }
         }
         bound.check_depth().map(|()| bound)
+    }
+
+    /// Returns a copy of a named window with its names resolved and its subqueries planned.
+    pub(super) fn bind_window(
+        &mut self,
+        window: &WindowSpec,
+        space: &Rc<Namespace>,
+    ) -> Result<WindowSpec> {
+        let mut bound = window.clone();
+        for expr in bound.operands_mut() {
+            *expr = self.bind(expr, space, &[])?;
+        }
+        Ok(bound)
     }
 
     /// Adds the size of `expr`, which the planner is duplicating, to the statement's count of
@@ -225,7 +242,7 @@ impl Planner<'_> {
     /// `slot` is the index of that value.
     fn outer_reference(&self, slot: usize) -> Expr {
         let (ty, times) = self.slots[slot].clone();
-        Extension::Outer(slot, ty, times).into()
+        Expr::new(ExprKind::Outer { slot, ty, times })
     }
 
     /// Plans the subquery with index `block`. `space` holds the enclosing query's columns. Also
@@ -304,7 +321,10 @@ impl Planner<'_> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         all.push(Arc::new(Subquery::new(usage, planned, slots, &self.memory)));
-        Extension::Planned(all.len() - 1, [arguments, sought].concat()).into()
+        Expr::new(ExprKind::Planned {
+            id: all.len() - 1,
+            arguments: [arguments, sought].concat(),
+        })
     }
 }
 

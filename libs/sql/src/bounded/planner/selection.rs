@@ -14,11 +14,10 @@ use crate::bounded::operator::top_n::{self, TopN};
 use crate::bounded::operator::{Explode, Limit, Project};
 use crate::bounded::{Newest, seek};
 use crate::expression::{Column, Expression, Scope};
-use crate::functions::{Aggregate, is_aggregate};
+use crate::functions::Aggregate;
 use crate::select::{self, Explosion, Grouping, Names};
-use crate::syntax::extension::{Extension, SubqueryUsage};
 use crate::syntax::select::{Block, Clauses};
-use crate::syntax::{Expr, ExprKind, Literal, Name, Query, SelectItem};
+use crate::syntax::{Expr, ExprKind, Literal, Name, Query, SelectItem, SubqueryUsage, WindowSpec};
 use crate::values::postgres;
 use crate::{Error, Label, Result, Type};
 
@@ -31,7 +30,7 @@ struct BoundSelect {
     keys: Vec<Expr>,
     having: Vec<Expr>,
     qualify: Vec<Expr>,
-    windows: Vec<(Name, Expr)>,
+    windows: Vec<(Name, WindowSpec)>,
     order: Vec<SortKey>,
     distinct_on: Vec<usize>,
     /// The conditions on window functions that the outer query applies to this block's rows.
@@ -136,7 +135,7 @@ impl Planner<'_> {
             windows: clauses
                 .windows
                 .iter()
-                .map(|(name, window)| Ok((name.clone(), self.bind(window, space, &[])?)))
+                .map(|(name, window)| Ok((name.clone(), self.bind_window(window, space)?)))
                 .collect::<Result<_>>()?,
             keys: Vec::new(),
             order: Vec::new(),
@@ -209,40 +208,46 @@ impl Planner<'_> {
     /// such as a column's or a function's. `Err` is no failure, but a fallback such as `?column?`,
     /// which an enclosing cast replaces with its type's name.
     fn postgres_name(&self, expr: &Expr) -> Result<String, String> {
-        match (&expr.kind, expr.extension()) {
-            (ExprKind::Column { name, .. } | ExprKind::Field { name, .. }, _) => {
-                Ok(name.text.clone())
-            }
-            (_, Some(Extension::Aggregate(call) | Extension::Over(call, _))) => {
+        match &expr.kind {
+            ExprKind::Column { name, .. } | ExprKind::Field { name, .. } => Ok(name.text.clone()),
+            ExprKind::Aggregate(call) | ExprKind::Over(call, _) => {
                 Ok(call.name.text.to_lowercase())
             }
-            (_, Some(Extension::Subquery(SubqueryUsage::Exists, ..))) => Ok("exists".into()),
-            (ExprKind::Array(_), _) | (_, Some(Extension::Subquery(SubqueryUsage::Array, ..))) => {
-                Ok("array".into())
-            }
-            (_, Some(Extension::Subquery(SubqueryUsage::Scalar, block, _)))
-                if let Block::Select(query, _) = &self.select.blocks[block]
-                    && let [SelectItem::Single { expr, alias }] = &query.select[..] =>
+            ExprKind::Subquery {
+                usage: SubqueryUsage::Exists,
+                ..
+            } => Ok("exists".into()),
+            ExprKind::Array(_)
+            | ExprKind::Subquery {
+                usage: SubqueryUsage::Array,
+                ..
+            } => Ok("array".into()),
+            &ExprKind::Subquery {
+                usage: SubqueryUsage::Scalar,
+                block,
+                ..
+            } if let Block::Select(query, _) = &self.select.blocks[block]
+                && let [SelectItem::Single { expr, alias }] = &query.select[..] =>
             {
                 alias
                     .as_ref()
                     .map_or_else(|| self.postgres_name(expr), |alias| Ok(alias.text.clone()))
             }
             // A call generated for an operator has an empty span.
-            (ExprKind::Call { name, .. }, None)
+            ExprKind::Call { name, .. }
                 if name.span.end > 0 || matches!(&*name.text, "EXTRACT" | "TIMEZONE") =>
             {
                 Ok(name.text.to_lowercase())
             }
-            (ExprKind::Subscript { base, .. }, _) => self.postgres_name(base),
-            (ExprKind::Cast { value, to }, _) => self.postgres_name(value).map_err(|_| {
+            ExprKind::Subscript { base, .. } => self.postgres_name(base),
+            ExprKind::Cast { value, to } => self.postgres_name(value).map_err(|_| {
                 postgres::TYPES
                     .iter()
                     .find(|entry| [entry.0, entry.1].contains(&postgres::type_id(to)))
                     .map_or("", |entry| entry.2)
                     .into()
             }),
-            (ExprKind::Case { otherwise, .. }, _) => otherwise
+            ExprKind::Case { otherwise, .. } => otherwise
                 .as_ref()
                 .and_then(|branch| self.postgres_name(branch).ok())
                 .ok_or("case".into()),
@@ -435,7 +440,11 @@ impl BoundSelect {
             .iter()
             .chain(&self.having)
             .chain(&self.qualify)
-            .chain(self.windows.iter().map(|window| &window.1))
+            .chain(
+                self.windows
+                    .iter()
+                    .flat_map(|(_, window)| window.operands()),
+            )
     }
 
     /// Pushes a filter of the outer query down into this `SELECT`, unless that would change the
@@ -451,15 +460,15 @@ impl BoundSelect {
         let expr = condition.with_select_item(item);
         // Below a window, a filter may remove only whole partitions. Grouping needs no check, since
         // a selected column is then a group key.
-        let keeps_windows =
-            self.outputs()
-                .flat_map(Expr::walk)
-                .all(|node| match node.extension() {
-                    Some(Extension::Over(_, window)) => window.partition.contains(item),
-                    _ => true,
-                });
+        let keeps_windows = self
+            .outputs()
+            .flat_map(Expr::walk)
+            .all(|node| match &node.kind {
+                ExprKind::Over(_, window) => window.partition.contains(item),
+                _ => true,
+            });
 
-        if matches!(item.extension(), Some(Extension::Over(..))) {
+        if item.is_window_call() {
             self.on_windows.push(expr);
         } else if matches!(item.kind, ExprKind::Column { .. })
             && keeps_windows
@@ -518,7 +527,7 @@ impl BoundSelect {
     /// query neither groups nor aggregates.
     fn plan_grouping(&self, scope: &mut Scope, sets: &[Vec<usize>]) -> Result<Option<Rule>> {
         let outputs = || self.outputs();
-        let calls = select::find_calls(scope, outputs(), is_aggregate)?;
+        let calls = select::find_calls(scope, outputs(), Expr::is_aggregate_call)?;
         if self.keys.is_empty() && sets.is_empty() && self.having.is_empty() && calls.is_empty() {
             return Ok(None);
         }
@@ -556,7 +565,8 @@ impl BoundSelect {
             .for_each(|(mask, set)| set.iter().for_each(|key| mask[firsts[*key]] = true));
 
         let mut groupings = Vec::new();
-        for call in select::find_calls(scope, outputs(), |name| name == "GROUPING")? {
+        let is_grouping = |expr: &Expr| matches!(expr.as_call(), Some(("GROUPING", _)));
+        for call in select::find_calls(scope, outputs(), is_grouping)? {
             groupings.push(
                 call.operands()
                     .into_iter()

@@ -10,8 +10,9 @@ use crate::bounded::operator::window::{Call, FrameEdge, Function, Window};
 use crate::bounded::operator::{Project, Tree};
 use crate::expression::{Column, Expression, Node, Operation, Scope, standard_type};
 use crate::functions::Aggregate;
-use crate::syntax::extension::{Extension, FilteredCall, FrameBound, OVER, Unit, WindowSpec};
-use crate::syntax::{Arithmetic, Expr, ExprKind, Name, Order};
+use crate::syntax::{
+    Arithmetic, Expr, ExprKind, FilteredCall, FrameBound, Name, Order, Unit, WindowSpec,
+};
 use crate::values::{self, Interval};
 use crate::{Error, Result, Type, select};
 
@@ -46,7 +47,7 @@ impl Planner<'_> {
         &mut self,
         scope: &mut Scope,
         outputs: impl Iterator<Item = &'e Expr>,
-        named: &[(Name, Expr)],
+        named: &[(Name, WindowSpec)],
     ) -> Result<Option<Windows>> {
         let mut windows = Windows {
             scope: scope.clone(),
@@ -55,8 +56,8 @@ impl Planner<'_> {
             kept: Vec::new(),
         };
 
-        for expr in select::find_calls(scope, outputs, |name| name == OVER)? {
-            let Some(Extension::Over(call, spec)) = expr.extension() else {
+        for expr in select::find_calls(scope, outputs, Expr::is_window_call)? {
+            let ExprKind::Over(call, spec) = expr.kind.clone() else {
                 continue;
             };
             let spec = self.inherit_named_windows(*spec, named)?;
@@ -77,7 +78,7 @@ impl Planner<'_> {
     fn inherit_named_windows(
         &mut self,
         mut spec: WindowSpec,
-        mut named: &[(Name, Expr)],
+        mut named: &[(Name, WindowSpec)],
     ) -> Result<WindowSpec> {
         while let Some(name) = spec.base {
             let unknown = || {
@@ -92,9 +93,13 @@ impl Planner<'_> {
                 .iter()
                 .position(|window| window.0 == name)
                 .ok_or_else(unknown)?;
-            self.count_copy(&named[position].1)?;
 
-            let base = WindowSpec::read(&named[position].1).unwrap_or_default();
+            let base = named[position].1.clone();
+            for expr in base.operands() {
+                // The copy replaces no node, which `count_copy` assumes.
+                self.copied_nodes += 1;
+                self.count_copy(expr)?;
+            }
             if !spec.partition.is_empty() || (!spec.order.is_empty() && !base.order.is_empty()) {
                 return Err(Error::invalid(
                     "A window cannot replace a clause of the one that it names.",

@@ -1,9 +1,8 @@
 //! Parses function calls, including keywords between arguments, `FILTER` and `OVER`.
 
 use super::Parser;
-use crate::syntax::extension::{Extension, FilteredCall, FrameBound, Unit, WindowSpec};
 use crate::syntax::print::Precedence;
-use crate::syntax::{Expr, ExprKind, Name};
+use crate::syntax::{Expr, ExprKind, FilteredCall, FrameBound, Name, Unit, WindowSpec};
 use crate::{Error, Result, Type};
 
 /// The functions whose first argument is a unit of time.
@@ -57,12 +56,12 @@ impl Parser<'_> {
             return Err(self.expected("',' or ')'"));
         }
         if let ("COUNT", [only]) = (&*call.name.text, &mut call.arguments[..])
-            && let Some(Extension::Row(values)) = only.extension()
+            && let ExprKind::Row(values) = &mut only.kind
         {
             only.kind = ExprKind::Struct(
                 (1..)
                     .map(|number| Name::new(format!("F{number}")))
-                    .zip(values)
+                    .zip(std::mem::take(values))
                     .collect(),
             );
         }
@@ -94,15 +93,15 @@ impl Parser<'_> {
                         ..WindowSpec::default()
                     }
                 };
-                Extension::Over(call, window.into())
+                ExprKind::Over(call, window.into())
             } else if call.filter.is_some() || !call.order.is_empty() {
                 self.require_bounded("FILTER or ORDER BY of an aggregate")?;
-                Extension::Aggregate(call)
+                ExprKind::Aggregate(call)
             } else {
                 return Ok(call.into_plain_call().kind);
             };
         self.height += 2;
-        Ok(Expr::from(extension).kind)
+        Ok(extension)
     }
 
     /// Parses `EXTRACT(field FROM time)` after its opening parenthesis.

@@ -1,11 +1,10 @@
 //! Expressions, by the precedence of their operators.
 
 use super::{MAX_DEPTH, Parser, check_distinct, too_deep};
-use crate::syntax::extension::{Extension, SubqueryUsage};
 use crate::syntax::lexer::Kind;
 use crate::syntax::print::Precedence;
 use crate::syntax::select::Block;
-use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
+use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name, SubqueryUsage};
 use crate::types::Label;
 use crate::{Error, Result, Span, Type};
 
@@ -218,11 +217,9 @@ impl Parser<'_> {
         }
 
         let right = self.value()?;
-        match (left.extension(), right.extension()) {
-            (Some(Extension::Row(left)), Some(Extension::Row(right)))
-                if left.len() == right.len() =>
-            {
-                self.row_comparison(left.into_iter().zip(right), operator)
+        match (&left.kind, &right.kind) {
+            (ExprKind::Row(left), ExprKind::Row(right)) if left.len() == right.len() => {
+                self.row_comparison(left.iter().cloned().zip(right.iter().cloned()), operator)
             }
             _ => Ok(left.comparison(operator, right).kind),
         }
@@ -272,7 +269,7 @@ impl Parser<'_> {
     /// Clones an operand for syntax that expands to several uses of it. Fails on a subquery, or if
     /// the statement has copied too many nodes.
     pub(super) fn clone_operand(&mut self, expr: &Expr) -> Result<Expr> {
-        if expr.walk().any(|node| node.extension().is_some()) {
+        if expr.walk().any(Expr::is_extension) {
             return Err(Error::not_built("In this place, a subquery").at(expr.span));
         }
         self.copied_nodes += expr.walk().count() + expr.to_string().len() / size_of::<Expr>();
@@ -293,13 +290,22 @@ impl Parser<'_> {
             (true, ..) => Expr::new(self.subquery_as(SubqueryUsage::Extremes, Vec::new())?),
             (false, ..) => self.operand(Precedence::Or)?,
         };
-        Ok(Expr::from(Extension::Quantified(value, operator, is_all, array)).kind)
+        Ok(ExprKind::Quantified {
+            value: Box::new(value),
+            operator,
+            is_all,
+            array: Box::new(array),
+        })
     }
 
     /// Parses a parenthesised subquery as an expression. `usage` says how its rows are used, as by
     /// `EXISTS` or `IN`. For `IN`, `values` is the left-hand side.
     fn subquery_as(&mut self, usage: SubqueryUsage, values: Vec<Expr>) -> Result<ExprKind> {
-        Ok(Expr::from(Extension::Subquery(usage, self.subquery()?, values)).kind)
+        Ok(ExprKind::Subquery {
+            usage,
+            block: self.subquery()?,
+            sought: values,
+        })
     }
 
     /// Parses the list or subquery after `IN`.
@@ -309,14 +315,18 @@ impl Parser<'_> {
         }
 
         let list = self.parenthesised(Self::expression)?;
-        let Some(Extension::Row(values)) = value.extension() else {
+        let ExprKind::Row(sought) = value.kind else {
             return Ok(ExprKind::In {
                 value: Box::new(value),
                 list,
             });
         };
         let block = self.add(Block::Values(list.into_iter().map(row_values).collect()))?;
-        Ok(Expr::from(Extension::Subquery(SubqueryUsage::In, block, values)).kind)
+        Ok(ExprKind::Subquery {
+            usage: SubqueryUsage::In,
+            block,
+            sought,
+        })
     }
 
     /// Parses the comparison, `IS`, `BETWEEN`, `IN` or `LIKE` that follows `value`.
@@ -520,7 +530,7 @@ impl Parser<'_> {
     /// Parses the rest of a row constructor `(a, b, …)` after its first comma.
     fn row(&mut self, first: Expr) -> Result<ExprKind> {
         let others = self.list_until(")", Self::expression)?;
-        Ok(Expr::from(Extension::Row([first].into_iter().chain(others).collect())).kind)
+        Ok(ExprKind::Row([first].into_iter().chain(others).collect()))
     }
 
     /// Parses an operand such as `CASE`, `CAST`, a constructor, a function call or a column
@@ -589,9 +599,7 @@ impl Parser<'_> {
     /// cast gives NULL there.
     fn try_cast(&mut self) -> Result<ExprKind> {
         Ok(match self.cast()? {
-            ExprKind::Cast { value, to } if self.is_bounded => {
-                Expr::from(Extension::TryCast(*value, to)).kind
-            }
+            ExprKind::Cast { value, to } if self.is_bounded => ExprKind::TryCast { value, to },
             cast => cast,
         })
     }
@@ -695,7 +703,7 @@ impl Parser<'_> {
 
 /// Returns the values of a row `(a, b)`, or any other expression as a list of one.
 pub(super) fn row_values(expr: Expr) -> Vec<Expr> {
-    if let Some(Extension::Row(values)) = expr.extension() {
+    if let ExprKind::Row(values) = expr.kind {
         values
     } else {
         vec![expr]

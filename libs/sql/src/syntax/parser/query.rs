@@ -68,10 +68,7 @@ impl Parser<'_> {
             let named = |parser: &mut Self| {
                 Ok((
                     parser.name()?,
-                    parser
-                        .expect("AS")
-                        .and_then(|()| parser.window_spec())?
-                        .write(),
+                    parser.expect("AS").and_then(|()| parser.window_spec())?,
                 ))
             };
             clauses.windows = self
