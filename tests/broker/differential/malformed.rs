@@ -87,5 +87,7 @@ fn cut_off(session: &mut Session) {
 fn served(session: &Session) -> Vec<(ApiKey, i16)> {
     let mut apis = session.apis();
     apis.retain(|(api, version)| *api != ApiKey::Produce || *version >= 3);
+    // The recording has no malformed requests of this API, whose layout is UnregisterBroker's.
+    apis.retain(|(api, _)| *api != ApiKey::UnregisterController);
     apis
 }

@@ -118,7 +118,9 @@ fn play(kind: Kind, allows_everyone: bool, sets: u64) -> (Vec<String>, Vec<Optio
     let guarded = ApiKey::all()
         .iter()
         .copied()
-        .filter(|api| api.on_broker() && !UNGUARDED.contains(api));
+        .filter(|api| api.on_broker() && !UNGUARDED.contains(api))
+        // The recorded requests were drawn without this API, whose rule is UnregisterBroker's.
+        .filter(|api| *api != ApiKey::UnregisterController);
     let apis: Vec<ApiKey> = guarded.chain(WHOLE).collect();
     let mut rng = Rng::from_seed(u64::from(allows_everyone));
     let mut played = (Vec::new(), Vec::new());
