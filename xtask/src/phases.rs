@@ -578,8 +578,8 @@ pub const DEEP: &[Phase] = &[
     Phase {
         name: "released",
         budget_s: 800,
-        about: "every public item of every release keeps its path and its signature",
-        advice: "leave a #[doc(hidden)] re-export or wrapper for each item above",
+        about: "the last release's documented examples compile, its stored data open, and a cluster rolls from it",
+        advice: "the examples are in target/released-examples; for the upgrade, run the last `python` above with OTTLA_BIN and OTTLA_RELEASED",
         needs: &[PYTHON],
         run: released::phase,
     },

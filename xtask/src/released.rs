@@ -1,53 +1,105 @@
-//! Earlier releases: a binary, and the libraries' public items.
+//! Earlier releases: their binaries, and the examples of the last one's manual.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::parts::operations::python_with;
 use crate::phase::Given;
 use crate::repository::{root, target};
-use crate::shell::{Outcome, command, run};
-use crate::tools;
+use crate::shell::{Failure, Outcome, command, run};
+use crate::{suites, tools};
 
 /// The oldest release, from which the tests upgrade clusters.
 pub const RELEASE: &str = "c7873ddf";
 pub const LATEST_RELEASE: &str = "aeaa4351";
-const RELEASES: [&str; 3] = [RELEASE, "5d525e60", LATEST_RELEASE];
+/// Release 0.1.2.
+pub const LAST_RELEASE: &str = "39d1116f";
 
-/// Compares the items of each release with today's, by rustdoc's JSON.
+/// The folders in `libs` of the crates that users' programs depend on.
+const PUBLIC_CRATES: [&str; 4] = ["connect-api", "kafka", "schema", "streams"];
+
+/// The manifest of a user's program, up to its dependencies on Ottla.
+const MANIFEST: &str = r#"[workspace]
+
+[package]
+name = "released-examples"
+edition = "2024"
+
+[dependencies]
+serde = { version = "1", features = ["derive"] }
+serde_json = "1"
+tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+"#;
+
+/// Checks the promises to users of the last release.
 pub fn phase(given: &Given) -> Outcome {
-    // The description of a crate that is gone must not stay.
-    _ = fs::remove_dir_all(target().join("doc"));
-    describe(&root(), &target(), given)?;
-    RELEASES
-        .iter()
-        .map(|release| compare(release, given))
-        .fold(Ok(()), Result::and)
+    compile_examples(given.limit)?;
+
+    // The phase `upgrades` adds the connectors, and begins with the oldest release.
+    let released = binary(LAST_RELEASE, tools::INSTALL_MAX)?;
+    suites::build_server()?;
+    let tests = "unittest --verbose upgrades.Upgrades upgrades.Tables upgrades.Queries";
+    let mut test = python_with(&suites::binary(), "env", tests)?;
+    test.env("OTTLA_RELEASED", released);
+    run(test, given.limit)
 }
 
-fn compare(release: &str, given: &Given) -> Outcome {
-    let name = format!("released-{release}");
-    tools::installed(&name, release, |place| {
-        let sources = unpack(release, place, given.limit)?;
-        describe(&sources, &sources.join("target"), given)?;
-        fs::rename(sources.join("target/doc"), place.join("doc"))?;
-        Ok(fs::remove_dir_all(sources)?)
-    })?;
+/// Compiles the last release's examples, unchanged, against today's crates.
+fn compile_examples(limit: Duration) -> Outcome {
+    let package = target().join("released-examples");
+    _ = fs::remove_dir_all(&package);
+    fs::create_dir_all(package.join("src"))?;
+    fs::create_dir(package.join("examples"))?;
+    let sources = unpack(LAST_RELEASE, &package, limit)?;
 
-    let mut compare = command(["python3", "xtask/released/compare.py"]);
-    compare
-        .arg(tools::folder().join(name).join("doc"))
-        .arg(target().join("doc"));
-    run(compare, given.limit)
+    let mut manifest = MANIFEST.to_owned();
+    for name in PUBLIC_CRATES {
+        let today = root().join("libs").join(name);
+        manifest += &format!("ottla-{name} = {{ path = {today:?} }}\n");
+        for example in fs::read_dir(sources.join("libs").join(name).join("examples"))? {
+            let example = example?;
+            let copy = format!("examples/{name}-{}", example.file_name().display());
+            fs::copy(example.path(), package.join(copy))?;
+        }
+    }
+    fs::write(package.join("Cargo.toml"), manifest)?;
+    fs::write(package.join("src/lib.rs"), blocks_of_the_manual(&sources)?)?;
+    fs::copy(root().join("Cargo.lock"), package.join("Cargo.lock"))?;
+    fs::remove_dir_all(sources)?;
+
+    let mut check = command(["cargo", "check", "--all-targets"]);
+    check.current_dir(package).env("CARGO_TARGET_DIR", target());
+    run(check, limit)
 }
 
-fn describe(sources: &Path, target: &Path, given: &Given) -> Outcome {
-    let mut doc = command("cargo doc --workspace --lib --no-deps --locked".split(' '));
-    doc.current_dir(sources)
-        .env("CARGO_TARGET_DIR", target)
-        .env("CARGO_INCREMENTAL", "0");
-    doc.env("RUSTDOC", root().join("xtask/released/rustdoc.sh"));
-    run(doc, given.limit)
+/// Returns a library that consists of the Rust blocks of the manual in `sources`.
+fn blocks_of_the_manual(sources: &Path) -> Outcome<String> {
+    let template = fs::read_to_string(root().join("tests/fixtures/released_manual.txt"))?;
+    let mut library = String::new();
+    for line in template.lines() {
+        match line
+            .strip_prefix("@ ")
+            .and_then(|rest| rest.split_once(' '))
+        {
+            Some((page, number)) => {
+                let text = fs::read_to_string(sources.join(page))?;
+                let block = number
+                    .parse()
+                    .ok()
+                    .and_then(|number| rust_block(&text, number));
+                library += block
+                    .ok_or_else(|| Failure::new(format!("{page} has no Rust block {number}")))?;
+            }
+            None => library += line,
+        }
+        library.push('\n');
+    }
+    Ok(library)
+}
+
+fn rust_block(page: &str, number: usize) -> Option<&str> {
+    page.split("```rust\n").nth(number + 1)?.split("```").next()
 }
 
 /// Builds the binary of a release, unless `OTTLA_RELEASED` names one.

@@ -189,7 +189,7 @@ pub fn in_node<const N: usize>(words: [&str; N]) -> Command {
 }
 
 /// Returns the binary under test.
-fn binary() -> PathBuf {
+pub fn binary() -> PathBuf {
     env::var_os("OTTLA_BIN").map_or_else(|| target().join("debug/ottla"), |path| root().join(path))
 }
 
