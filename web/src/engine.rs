@@ -15,7 +15,7 @@ use crate::infra::scope::{Work, scope, serve, wall_ms};
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Report, Tempo};
 use crate::pace::{Debt, ELECTION_US_MAX};
-use crate::playground::own_files::{FileRequest, OwnFiles};
+use crate::playground::own_files::OwnFiles;
 use crate::playground::parts::Parts;
 use crate::playground::python::Interpreters;
 use crate::playground::{
@@ -440,12 +440,6 @@ impl Work for Engine {
         }
     }
 
-    fn handle_file_request(&mut self, request: FileRequest) {
-        self.is_dirty = true;
-        self.collect_files();
-        self.files.handle(request);
-    }
-
     fn handle(&mut self, command: Command) {
         self.is_dirty = true;
         self.collect_files();
@@ -472,6 +466,7 @@ impl Work for Engine {
             }
             Command::Look(look) => self.look = look,
             Command::Sheet(sheet) => self.sheet = sheet,
+            Command::Files(request) => self.files.handle(request),
             Command::Input(input) => self.input(input),
             other => self.handle_playback_command(other),
         }

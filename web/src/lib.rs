@@ -12,6 +12,7 @@ pub mod complete;
 pub mod draw;
 pub mod history;
 pub mod i18n;
+pub mod lags;
 pub mod layout;
 pub mod lessons;
 pub mod link;
@@ -24,7 +25,6 @@ pub mod setups;
 pub mod space_time;
 pub mod streams;
 pub mod timeline;
-pub mod verdict;
 pub mod wire;
 
 #[cfg(target_arch = "wasm32")]

@@ -7,6 +7,7 @@
 use ottla_base::feed::{self, FrameError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::playground::own_files::FileRequest;
 use crate::playground::parts::Boards;
 use crate::playground::{
     Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, LessonFault,
@@ -74,6 +75,8 @@ pub enum Command {
     Look(Look),
     /// From now on [`Report::Annotations`] are for this language and width.
     Sheet(Sheet),
+    /// A request about the visitor's own files.
+    Files(FileRequest),
 }
 
 /// The reason why the simulation is not running at the speed that the visitor chose: it is slowed
@@ -153,10 +156,6 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/own_files.rs"),
     include_bytes!("link.rs"),
 ]);
-
-/// Marks a frame that holds a `FileRequest`, since the released [`Command`] cannot gain a variant.
-#[cfg(target_arch = "wasm32")]
-pub(crate) const FILE_REQUEST_SCHEMA: u64 = !SCHEMA;
 
 /// Serialises a message between the page and the engine's web worker.
 pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {

@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_web::components::terminal::{Terminal, TerminalProps};
-use ottla_web::components::{Cluster, ClusterProps, Lag, LagProps, Wire, WireProps};
+use ottla_web::components::{
+    Cluster, ClusterProps, JudgedLag, JudgedLagProps, LagProps, Wire, WireProps,
+};
 use ottla_web::draw::Hues;
 use ottla_web::i18n::Lang;
 use ottla_web::layout::{Layout, Room};
@@ -292,7 +294,7 @@ async fn groups_show_their_lag_in_both_languages() {
         (Lang::Ko, "파티션 할당 이력"),
         (Lang::En, "Assignment history"),
     ] {
-        let props = LagProps {
+        let lag = LagProps {
             lang,
             pasts: Rc::default(),
             now_us: 1,
@@ -300,7 +302,8 @@ async fn groups_show_their_lag_in_both_languages() {
             view: Rc::new(view()),
             on_type: Callback::noop(),
         };
-        let place = render::<Lag>(props).await;
+        let annotations = Rc::default();
+        let place = render::<JudgedLag>(JudgedLagProps { lag, annotations }).await;
         assert_eq!(text(&place, "h3"), title);
         assert_eq!(text(&place, ".lag-number"), "3");
     }

@@ -11,10 +11,10 @@ use crate::components::steps::DESCRIBE_GROUP;
 use crate::draw::{generation, insert_sorted};
 use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
+use crate::lags::lags;
 use crate::overview::describe_group;
 use crate::pace;
 use crate::playground::{Annotations, GroupPast, GroupView, MemberView, OffsetView, Subject, View};
-use crate::verdict::{Verdict, lags, verdict};
 
 /// The width of the bar from a log's start to its end.
 const BAR: f64 = 110.0;
@@ -46,21 +46,6 @@ pub struct JudgedLagProps {
 
 /// Gives the status and the reason of a group's offset.
 type OffsetEvaluator<'a> = &'a dyn Fn(&GroupView, &OffsetView, &GroupPast) -> (&'a str, &'a str);
-
-/// Renders the consumer groups tab when no simulation engine supplies the partitions' statuses.
-/// Each status (`OK`, `WARN` or `STALL`) is estimated from the recent lag.
-#[component]
-pub fn Lag(props: &LagProps) -> Html {
-    groups(props, &use_state(|| None), &|group, offset, past| {
-        let (verdict, why) = verdict(offset, owner(group, offset).is_some(), past);
-        let status = match verdict {
-            Verdict::Fine => "OK",
-            Verdict::Slow => "WARN",
-            Verdict::Stalled => "STALL",
-        };
-        (status, props.lang.text(why))
-    })
-}
 
 /// Renders the consumer groups tab, showing beside each lagging partition the lag monitor's status
 /// for it and the reason.

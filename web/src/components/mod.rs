@@ -27,6 +27,6 @@ mod wire;
 pub use app::{App, run};
 pub use cluster::{Cluster, ClusterProps};
 pub use frames::{Frames, FramesProps};
-pub use lag::{Lag, LagProps};
+pub use lag::{JudgedLag, JudgedLagProps, LagProps};
 pub use space_time::{SpaceTime, SpaceTimeProps};
 pub use wire::{Wire, WireProps};

@@ -44,8 +44,7 @@ impl Lang {
         }
     }
 
-    /// Returns `korean` or `english`, whichever is in this language. Use it for new messages, since
-    /// the [`Text`] enum of messages is a released API and cannot gain variants.
+    /// Returns `korean` or `english`, whichever is in this language. Use it for new messages.
     pub fn pick(self, korean: &'static str, english: &'static str) -> &'static str {
         if self == Lang::Ko { korean } else { english }
     }
@@ -234,9 +233,6 @@ pub enum Text {
     WhoHadWhat,
     CaughtUp,
     CatchingUp,
-    NobodyReads,
-    ReadsNothing,
-    WritesFaster,
     Load,
     LoadWhy,
     Rate,

@@ -3,12 +3,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ottla_base::feed;
 use wasm_bindgen::prelude::*;
 use web_sys::{DedicatedWorkerGlobalScope, MessageEvent};
 
-use crate::link::{Command, FILE_REQUEST_SCHEMA, Report, decode};
-use crate::playground::own_files::FileRequest;
+use crate::link::{Command, Report, decode};
 use crate::reporter::Reporter;
 
 const TICK_MS: i32 = 16;
@@ -24,9 +22,6 @@ pub trait Work {
     /// Handles a line that a Python interpreter has sent to this web worker. The default ignores
     /// it.
     fn hear(&mut self, _line: &str) {}
-
-    /// Handles the page's request about the visitor's own files. The default ignores it.
-    fn handle_file_request(&mut self, _request: FileRequest) {}
 }
 
 /// Returns the JavaScript global scope of the current web worker.
@@ -56,9 +51,6 @@ pub fn serve(scope: &DedicatedWorkerGlobalScope, work: Rc<RefCell<impl Work + 's
         }
 
         let frame = js_sys::Uint8Array::new(&event.data()).to_vec();
-        if let Ok(request) = feed::decode(FILE_REQUEST_SCHEMA, &frame) {
-            return worker.borrow_mut().handle_file_request(request);
-        }
         match decode(&frame) {
             Ok(command) => worker.borrow_mut().handle(command),
             // A page of another build cannot decode this report either, and so detects the

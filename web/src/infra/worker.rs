@@ -1,14 +1,13 @@
 //! The engine's worker, seen from the page.
 
 use js_sys::{Array, Function, Reflect, Uint8Array};
-use ottla_base::feed::{self, FrameError};
+use ottla_base::feed::FrameError;
 use wasm_bindgen::prelude::*;
 use web_sys::{ErrorEvent, MessageEvent, Worker, WorkerOptions, WorkerType};
 use yew::Callback;
 
 use super::address::window;
-use crate::link::{Command, FILE_REQUEST_SCHEMA, Report, decode, encode};
-use crate::playground::own_files::FileRequest;
+use crate::link::{Command, Report, decode, encode};
 
 /// A message from the web worker that runs the simulation engine: a report, the progress of the
 /// engine's download, or a failure.
@@ -79,11 +78,6 @@ impl Engine {
     /// Posts a command to the web worker that runs the simulation.
     pub fn send(&self, command: &Command) {
         self.post(&encode(command));
-    }
-
-    /// Posts a request about the visitor's own files, in order with the commands.
-    pub(crate) fn send_file_request(&self, request: &FileRequest) {
-        self.post(&feed::encode(FILE_REQUEST_SCHEMA, request));
     }
 
     /// Posts an encoded message to the web worker.

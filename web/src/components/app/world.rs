@@ -189,9 +189,7 @@ impl App {
 
     /// Sends a request about the visitor's own files to the simulation engine, if there is one.
     pub(super) fn send_file_request(&self, request: &FileRequest) {
-        if let Some(engine) = &self.engine {
-            engine.send_file_request(request);
-        }
+        self.send(&Command::Files(request.clone()));
     }
 
     /// Handles a message from the web worker that runs the simulation. Returns true if the page
