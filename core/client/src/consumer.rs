@@ -27,7 +27,6 @@ pub use self::chosen_commits::{CommitId, CommittedOffset};
 use self::commits::FinalCommit;
 pub use self::gaps::{Gap, GapCause};
 pub use self::open_batch::OpenBatch;
-use self::open_batch::OpenBatch;
 pub use self::rebalance::Rebalance;
 use self::rebalance::Rebalances;
 use super::assignor::TopicPartition;

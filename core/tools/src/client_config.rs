@@ -147,8 +147,10 @@ impl Properties {
     /// Reads the settings of a producer that [`ProducerConfig`] has no field for.
     pub(crate) fn producer_options(&self) -> Result<ProducerOptions, String> {
         const IN_FLIGHT: &str = "max.in.flight.requests.per.connection";
-        let mut options = ProducerOptions::default();
-        options.partitioning = self.0.partitioning()?;
+        let mut options = ProducerOptions {
+            partitioning: self.0.partitioning()?,
+            ..Default::default()
+        };
         if self.get(IN_FLIGHT).is_some() {
             options.max_in_flight =
                 Some(self.number(IN_FLIGHT, std::num::NonZeroUsize::MIN)?.get());

@@ -352,8 +352,10 @@ impl ClientSettings {
     /// `retry.backoff.max.ms` from these client settings, since `ConsumerConfig` has no field for
     /// that.
     fn consumer(&self, config: ConsumerConfig, topics: Vec<Str>) -> Result<Consumer, String> {
-        let mut options = ConsumerOptions::default();
-        options.coordinator_backoff_ms = config.session.retry_backoff_ms;
+        let options = ConsumerOptions {
+            coordinator_backoff_ms: config.session.retry_backoff_ms,
+            ..Default::default()
+        };
         let mut consumer = Consumer::subscribe(config, topics).with_options(options);
         consumer
             .session()
@@ -399,12 +401,13 @@ impl ClientSettings {
         let properties = self.properties(PRODUCER_DEFAULTS);
         let mut config = properties.producer(client_id)?;
         config.session.bootstrap = self.bootstrap()?;
-        let mut options = ProducerOptions::default();
-        options.max_in_flight =
-            Some(properties.number("max.in.flight.requests.per.connection", 5)?);
-        options.metadata_max_idle_ms = Some(properties.number("metadata.max.idle.ms", 300_000)?);
-        options.sticky_bytes = Some(config.batch_size.min(STICKY_BYTES));
-        options.partitioning = properties.partitioning()?;
+        let mut options = ProducerOptions {
+            max_in_flight: Some(properties.number("max.in.flight.requests.per.connection", 5)?),
+            metadata_max_idle_ms: Some(properties.number("metadata.max.idle.ms", 300_000)?),
+            sticky_bytes: Some(config.batch_size.min(STICKY_BYTES)),
+            partitioning: properties.partitioning()?,
+            ..Default::default()
+        };
 
         // Without it, only the task's credit bounds the buffer.
         if properties.get("buffer.memory").is_some() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::DefaultBodyLimit;
 use axum::http::header;
-use axum::routing::{MethodRouter, get};
+use axum::routing::get;
 use axum::{Extension, Router, middleware};
 use ottla_auth::Keys;
 use tokio::task::JoinSet;

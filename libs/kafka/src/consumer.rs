@@ -117,9 +117,11 @@ impl Consumer {
         properties.set_default("max.partition.fetch.bytes", "4194304");
         let mut settings = properties.consumer(CLIENT_ID).map_err(Error::Invalid)?;
         settings.session.bootstrap = config.bootstrap()?;
-        let mut options = ConsumerOptions::default();
-        options.buffered_records_max = usize::MAX;
-        options.coordinator_backoff_ms = settings.session.retry_backoff_ms.max(1);
+        let options = ConsumerOptions {
+            buffered_records_max: usize::MAX,
+            coordinator_backoff_ms: settings.session.retry_backoff_ms.max(1),
+            ..Default::default()
+        };
 
         let has_group = settings.membership.is_some();
         let consumer = make(settings).with_options(options);

@@ -89,13 +89,15 @@ impl Producer {
             .session
             .request_timeout_ms
             .min(settings.delivery_timeout_ms);
-        let mut options = ProducerOptions::default();
-        options.max_in_flight = Some(config.number("max.in.flight.requests.per.connection", 10)?);
-        options.buffer_memory = Some(config.number("buffer.memory", 32 << 20)?);
-        options.metadata_max_idle_ms = Some(config.number("metadata.max.idle.ms", 300_000)?);
-        options.sticky_bytes = Some(settings.batch_size.min(STICKY_BYTES));
-        options.partitioner = partitioner;
-        options.partitioning = properties.partitioning().map_err(Error::Invalid)?;
+        let options = ProducerOptions {
+            max_in_flight: Some(config.number("max.in.flight.requests.per.connection", 10)?),
+            buffer_memory: Some(config.number("buffer.memory", 32 << 20)?),
+            metadata_max_idle_ms: Some(config.number("metadata.max.idle.ms", 300_000)?),
+            sticky_bytes: Some(settings.batch_size.min(STICKY_BYTES)),
+            partitioner,
+            partitioning: properties.partitioning().map_err(Error::Invalid)?,
+            ..Default::default()
+        };
 
         let max_block_ms = settings.max_block_ms;
         let producer = match config.get("transactional.id") {

@@ -169,8 +169,10 @@ fn a_record_waits_for_buffer_memory_until_max_block_ms() {
         batch_size: 10_000,
         ..config()
     };
-    let mut options = ProducerOptions::default();
-    options.buffer_memory = Some(1_000);
+    let options = ProducerOptions {
+        buffer_memory: Some(1_000),
+        ..Default::default()
+    };
 
     let (mut brokers, mut producer, mut logs) = start(config, options, 1);
     (0..5).for_each(|_| _ = producer.send(brokers.now(), record("x".repeat(400))));
@@ -226,8 +228,10 @@ fn a_record_that_joins_a_batch_needs_no_tick() {
 #[test]
 fn a_partitioner_chooses_unless_the_record_does_and_may_not_leave_the_topic() {
     let by_length = |record: BorrowedRecord<'_>, _| i32::try_from(record.value?.len()).ok();
-    let mut options = ProducerOptions::default();
-    options.partitioner = Some(Arc::new(by_length));
+    let options = ProducerOptions {
+        partitioner: Some(Arc::new(by_length)),
+        ..Default::default()
+    };
     let (mut brokers, mut producer, mut logs) = start(config(), options, 3);
     for record in [
         record("ab".into()),
@@ -248,8 +252,10 @@ fn a_partitioner_chooses_unless_the_record_does_and_may_not_leave_the_topic() {
 
 #[test]
 fn an_idle_topic_is_forgotten_and_its_sequence_is_not() {
-    let mut options = ProducerOptions::default();
-    options.metadata_max_idle_ms = Some(1_500);
+    let options = ProducerOptions {
+        metadata_max_idle_ms: Some(1_500),
+        ..Default::default()
+    };
     let (mut brokers, mut producer, mut logs) = start(config(), options, 1);
     for value in ["a", "b"] {
         producer.send(brokers.now(), record(value.into()));
@@ -261,8 +267,10 @@ fn an_idle_topic_is_forgotten_and_its_sequence_is_not() {
 
 #[test]
 fn a_deleted_topic_is_created_again_only_for_a_record() {
-    let mut options = ProducerOptions::default();
-    options.metadata_max_idle_ms = Some(300_000);
+    let options = ProducerOptions {
+        metadata_max_idle_ms: Some(300_000),
+        ..Default::default()
+    };
     let (mut brokers, mut producer, mut logs) = start(config(), options, 1);
     producer.send(brokers.now(), record("a".into()));
     brokers.pass(&mut producer, 100, |asked| logs.produce(asked, None));

@@ -31,8 +31,10 @@ impl Group {
     }
 
     fn joined_in(topic_id: Uuid) -> Self {
-        let mut options = ConsumerOptions::default();
-        options.coordinator_backoff_ms = 100;
+        let options = ConsumerOptions {
+            coordinator_backoff_ms: 100,
+            ..Default::default()
+        };
         let mut group = Self {
             brokers: Brokers::new(&[(1, 0)]),
             consumer: member_that_commits(false).with_options(options),

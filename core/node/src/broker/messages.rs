@@ -208,32 +208,3 @@ pub enum ShardEvent {
     /// A deadline passed.
     Tick,
 }
-
-#[cfg(test)]
-mod sizes {
-    use super::*;
-    type S = ottla_log::MemoryStore;
-    const _: [(); 0] = [(); size_of::<crate::effect::Effect<S, Message<S>>>()];
-    const _: [(); 0] = [(); size_of::<crate::effect::Effect<S, ()>>()];
-    const _: [(); 0] = [(); size_of::<ConnectionEvent<S>>()];
-    const _: [(); 0] = [(); size_of::<ShardEvent>()];
-    const _: [(); 0] = [(); size_of::<ControllerEvent>()];
-    const _: [(); 0] = [(); size_of::<LogDirsEvent>()];
-    const _: [(); 0] = [(); size_of::<LifecycleEvent>()];
-    const _: [(); 0] = [(); size_of::<QuotasEvent>()];
-    const _: [(); 0] = [(); size_of::<ZooKeeperEvent>()];
-    const _: [(); 0] = [(); size_of::<super::super::journal::JournalEvent<S>>()];
-    const _: [(); 0] = [(); size_of::<Answer>()];
-    const _: [(); 0] = [(); size_of::<GroupRequest>()];
-    const _: [(); 0] = [(); size_of::<GroupResponse>()];
-    const _: [(); 0] = [(); size_of::<ControllerResponse>()];
-    const _: [(); 0] = [(); size_of::<crate::controller::ControllerRequest>()];
-    const _: [(); 0] = [(); size_of::<crate::request::RequestContext>()];
-    const _: [(); 0] = [(); size_of::<DataRequest>()];
-    const _: [(); 0] = [(); size_of::<DataResponse<S>>()];
-    const _: [(); 0] = [(); size_of::<TransactionRequest>()];
-    const _: [(); 0] = [(); size_of::<TransactionResponse>()];
-    const _: [(); 0] = [(); size_of::<StateResponse>()];
-    const _: [(); 0] = [(); size_of::<LinkEvent>()];
-    const _: [(); 0] = [(); size_of::<crate::quorum::raft::rpc::Request>()];
-}

@@ -6,7 +6,7 @@ use std::fmt::{Display, Write as _};
 
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_client::balancer::{Report, State};
-use ottla_protocol::{ApiKey, Str};
+use ottla_protocol::Str;
 
 use super::clients::ClientMeters;
 use super::requests::{BOUNDS_US, RequestMeter, RequestMeters};
@@ -818,7 +818,7 @@ mod tests {
         let published = Published::first(MetadataImage::default(), 7, 1, 0);
         let mut requests = RequestMeters::default();
         requests.answered(&Answered {
-            api: ApiKey::Produce,
+            api: ottla_protocol::ApiKey::Produce,
             version: 12,
             took_us: 700,
             request_bytes: 1_000,

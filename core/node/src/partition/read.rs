@@ -73,7 +73,7 @@ impl<S: LogStore> Partition<S> {
         }
 
         let is_loaded = self.log.prefetch_position(cx.store, part.fetch_offset);
-        if !is_loaded.map_err(|error| self.handle_log_error(cx, &error))? {
+        if !is_loaded.map_err(|error| self.handle_log_error(cx, &error.into()))? {
             self.trusted.forget_checks_from(part.fetch_offset);
             // An exact count would make the shard wait for the disk.
             return Ok(Readable {

@@ -116,6 +116,23 @@ impl BrokerConnection {
         Ok(Self { sender, receiver })
     }
 
+    /// Asks the broker for the list of all brokers, which needs no permission.
+    pub async fn brokers(&mut self) -> io::Result<Vec<Target>> {
+        let request = MetadataRequest {
+            topics: Some(Vec::new()),
+            ..Default::default()
+        };
+        let brokers = self.call(&request, 4).await?.brokers.into_iter();
+        Ok(brokers
+            .filter_map(|broker| {
+                Some(Target {
+                    host: broker.host.as_str().into(),
+                    port: broker.port.try_into().ok()?,
+                })
+            })
+            .collect())
+    }
+
     /// Sends a request, and decodes its response.
     async fn call<R: Request>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
         let mut output = Encoder::new();

@@ -80,8 +80,10 @@ impl Writer {
         } else {
             Producer::new(config, rng.fork())
         };
-        let mut options = ProducerOptions::default();
-        options.isolates_refused_records = true;
+        let options = ProducerOptions {
+            isolates_refused_records: true,
+            ..Default::default()
+        };
         Self {
             producer: producer.with_options(options),
             fencing: Fencing::new(plan),

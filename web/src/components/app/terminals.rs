@@ -11,7 +11,7 @@ use crate::infra::address::{media, window};
 use crate::infra::document::set_variable;
 use crate::lessons::Step;
 use crate::link::Command;
-use crate::playground::{Input, TerminalView, Typed};
+use crate::playground::{self, Input, TerminalView};
 use crate::{clients, opening};
 
 /// The most terminals side by side.
@@ -325,13 +325,13 @@ impl App {
     }
 
     /// Puts a lesson's example into a terminal, but does not run it: the goal needs a variation.
-    pub(super) fn type_example(&mut self, example: Typed) {
+    pub(super) fn type_example(&mut self, example: playground::Typed) {
         let text = match example {
-            Typed::Command(text) => {
+            playground::Typed::Command(text) => {
                 self.activate_prompt();
                 text
             }
-            Typed::Line(text) => {
+            playground::Typed::Line(text) => {
                 self.activate_program();
                 text
             }

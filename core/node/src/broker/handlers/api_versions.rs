@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{Env, Handled, Outcome};
 use crate::broker::api::{Supported, is_of_brokers, is_offered};
