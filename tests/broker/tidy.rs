@@ -124,7 +124,8 @@ fn the_files_that_documents_name_exist() {
 fn every_page_has_a_title() {
     let pages = tracked()
         .into_iter()
-        .filter(|(name, _)| name.starts_with("docs/") && name.ends_with(".md"));
+        .filter(|(name, _)| name.starts_with("docs/") || name.starts_with("design/"))
+        .filter(|(name, _)| name.ends_with(".md"));
     let untitled = pages.filter(|(_, text)| !text.starts_with("# "));
     report(&Vec::from_iter(untitled.map(|(name, _)| name)));
 }

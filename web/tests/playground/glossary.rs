@@ -1,4 +1,4 @@
-//! Korean sentences use the Hangul terms of `docs/korean.md`.
+//! Korean sentences use the Hangul terms of `design/korean.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,7 @@ fn english_terms<'a>(sentence: &str, terms: &[&'a str]) -> Vec<&'a str> {
 #[test]
 fn korean_sentences_use_the_glossary() {
     let root = Path::new("..");
-    let glossary = fs::read_to_string(root.join("docs/korean.md")).unwrap();
+    let glossary = fs::read_to_string(root.join("design/korean.md")).unwrap();
     let rows = glossary
         .lines()
         .filter(|line| line.starts_with("| ") && line.contains(is_hangul));
