@@ -90,10 +90,11 @@ pub fn run(arguments: &[String]) -> ExitCode {
     }
 
     let text: String = if markdown {
-        found
-            .chunk_by(|one, next| one.scope == next.scope)
-            .map(table)
-            .collect()
+        let (ignored, others): (Vec<_>, Vec<_>) = found
+            .into_iter()
+            .partition(|entry| entry.status == "ignored");
+        let scopes = others.chunk_by(|one, next| one.scope == next.scope);
+        scopes.map(table).collect::<String>() + &list_without_effect(&ignored)
     } else {
         found.iter().map(describe).collect()
     };
@@ -225,6 +226,34 @@ fn table(entries: &[Entry]) -> String {
     format!(
         "\n## {scope}\n\n| key | meaning | takes | default | changes |\n|---|---|---|---|---|\n{rows}"
     )
+}
+
+/// Renders the keys that have no effect as one Markdown table, in which the keys of a scope that
+/// have the same reason share a row.
+fn list_without_effect(entries: &[Entry]) -> String {
+    if entries.is_empty() {
+        return String::new();
+    }
+
+    let mut rows: Vec<((&str, &str), Vec<String>)> = Vec::new();
+    for entry in entries {
+        // A node's key has its reason in the limit, and a service's key in the meaning.
+        let sentence = entry.limit.as_ref().unwrap_or(&entry.meaning);
+        let reason = sentence.split_once(": ").map_or("", |(_, reason)| reason);
+        let group = (entry.scope, reason.trim_end_matches('.'));
+        let name = format!("`{}`", entry.name);
+        match rows.iter_mut().find(|(known, _)| *known == group) {
+            Some((_, names)) => names.push(name),
+            None => rows.push((group, vec![name])),
+        }
+    }
+
+    let mut text =
+        "\n## Keys without effect\n\n| scope | keys | reason |\n|---|---|---|\n".to_owned();
+    for ((scope, reason), names) in rows {
+        text += &format!("| {scope} | {} | {reason} |\n", names.join(", "));
+    }
+    text
 }
 
 /// Returns a configuration key's default as display text, such as "none" for a null.

@@ -120,33 +120,38 @@ fn with_links(text: &str, mut replace: impl FnMut(&str) -> String) -> String {
     result
 }
 
-/// Gives each key the anchor `SECTION.KEY`, and the first of its name also `KEY`.
+/// Gives each key the anchor `SCOPE.KEY`, and the first of its name also `KEY`.
 fn with_key_anchors(text: &str) -> String {
-    let mut section = "";
     let mut seen = BTreeSet::new();
+    let mut anchored = |scope: &str, key: &str| {
+        let name = key.replace(
+            |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter),
+            "",
+        );
+        let short = if seen.insert(name.clone()) {
+            format!(r#"<a id="{name}"></a>"#)
+        } else {
+            String::new()
+        };
+        format!(r##"{short}<a id="{scope}.{name}" href="#{scope}.{name}">{key}</a>"##)
+    };
+
+    let mut section = "";
     let mut result = String::new();
     for line in text.lines() {
         section = line.strip_prefix("## ").unwrap_or(section);
-        match line
-            .strip_prefix("| `")
-            .and_then(|rest| rest.split_once('`'))
-        {
-            Some((key, rest)) => {
-                let name = key.replace(
-                    |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter),
-                    "",
-                );
-                let short = if seen.insert(name.clone()) {
-                    format!(r#"<a id="{name}"></a>"#)
-                } else {
-                    String::new()
-                };
-                result += &format!(
-                    r##"| {short}<a id="{section}.{name}" href="#{section}.{name}">`{key}`</a>{rest}"##
-                );
+        let row = line.strip_prefix("| ").unwrap_or_default();
+        result += &match Vec::from_iter(row.splitn(3, " | "))[..] {
+            [key, meaning, rest] if key.starts_with('`') => {
+                format!("| {} | {meaning} | {rest}", anchored(section, key))
             }
-            None => result += line,
-        }
+            // A row of keys without effect begins with their scope.
+            [scope, keys, reason] if keys.starts_with('`') => {
+                let keys = Vec::from_iter(keys.split(", ").map(|key| anchored(scope, key)));
+                format!("| {scope} | {} | {reason}", keys.join(", "))
+            }
+            _ => line.to_owned(),
+        };
         result.push('\n');
     }
     result
@@ -233,6 +238,7 @@ mod tests {
             "log.retention.ms",
             "broker.compression.type",
             "topic.compression.type",
+            "broker.num.io.threads",
         ] {
             assert_eq!(
                 page.matches(&format!(r#"id="{anchor}""#)).count(),
