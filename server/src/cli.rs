@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use crate::output::{print_failure, print_success};
-use crate::{commands, scripts, tools};
+use crate::{commands, name_service, scripts, tools};
 
 /// Runs the command that the arguments name. The first argument is the program's name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    name_service::use_built_in_sources();
     ottla_broker::set_version(crate::BUILD);
     #[cfg(feature = "s3")]
     ottla_broker::remote::OPEN_BUCKET.get_or_init(|| crate::s3::open);

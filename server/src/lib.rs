@@ -22,6 +22,7 @@ mod java_options;
 mod join;
 pub mod keys;
 mod lag;
+mod name_service;
 mod outages;
 mod output;
 mod parts;

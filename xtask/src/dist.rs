@@ -19,6 +19,7 @@ const BINARY: &str = "ottla";
 const SUMS: &str = "SHA256SUMS";
 const TRAINING: &str = "training";
 const ARM_LINUX: &str = "aarch64-unknown-linux-gnu";
+const ARM_EMULATOR: &str = "qemu-aarch64";
 const ARM_MAC: &str = "aarch64-apple-darwin";
 
 /// `cargo install` names the folder, and warns if no PATH has it.
@@ -41,8 +42,8 @@ pub fn install(arguments: &[&str]) -> Outcome {
     run(install, BUILD_MAX)
 }
 
-/// Packs a binary as an archive and as packages. Unless one is named, it builds the pages and a
-/// binary that has them, which on Linux is static.
+/// Packs a binary as an archive and as packages, and tries it. Unless one is named, it builds the
+/// pages and a binary that has them, which on Linux is static.
 pub fn dist(arguments: &[&str]) -> Outcome {
     let host = tools::host()?;
     let mut triple = &*host;
@@ -86,15 +87,32 @@ pub fn dist(arguments: &[&str]) -> Outcome {
         run(build, BUILD_MAX)?;
     }
 
-    pack(
+    let packed = pack(
         binary.unwrap_or(&built(triple, BINARY)),
         triple,
         &target().join("dist"),
-    )
+    )?;
+    check(&packed, triple, &host)
 }
 
-/// Replaces the folder `place` by the archive, the packages and their checksums.
-pub fn pack(binary: &Path, triple: &str, place: &Path) -> Outcome {
+/// Tries the packed binary: its C library and its optimisation are not those of any other test.
+fn check(binary: &Path, triple: &str, host: &str) -> Outcome {
+    let mut check = command(["python3", "server/packages/check.py"]);
+    check.arg(binary);
+    match triple {
+        _ if triple == host => {}
+        ARM_LINUX => _ = check.arg(ARM_EMULATOR),
+        _ => {
+            println!("not tried: nothing here runs a program for {triple}");
+            return Ok(());
+        }
+    }
+    run(check, PACK_MAX)
+}
+
+/// Replaces the folder `place` by the archive, the packages and their checksums. Returns the
+/// binary that they all contain.
+pub fn pack(binary: &Path, triple: &str, place: &Path) -> Outcome<PathBuf> {
     let host = tools::host()?;
     // It is read first, since it may lie in that folder.
     let program = fs::read(binary)
@@ -121,7 +139,7 @@ pub fn pack(binary: &Path, triple: &str, place: &Path) -> Outcome {
 
     let mut install = match triple {
         _ if triple == host => command([folder.join(BINARY)]),
-        ARM_LINUX => command(["qemu-aarch64".into(), folder.join(BINARY)]),
+        ARM_LINUX => command([ARM_EMULATOR.into(), folder.join(BINARY)]),
         // Nothing here runs a Mac's program, and the files are the same on every system.
         _ => command("cargo run --profile quick --package ottla-server --".split(' ')),
     };
@@ -156,7 +174,7 @@ pub fn pack(binary: &Path, triple: &str, place: &Path) -> Outcome {
     for file in files.iter().chain([&SUMS.into()]) {
         println!("{}", place.join(file).display());
     }
-    Ok(())
+    Ok(folder.join(BINARY))
 }
 
 /// Completes Cargo's command for one program.
