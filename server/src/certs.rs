@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_tools::options::{OptionSpec, Options, value};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
@@ -20,6 +19,7 @@ use rustls::pki_types::{PrivateKeyDer, ServerName};
 use crate::output::{print_failure, print_success};
 use ottla_link::process::nonce;
 use ottla_link::providers::property_line;
+use ottla_link::tls::pem;
 
 pub(crate) const HELP: &str = "\
 USAGE: ottla certs DIR [--host NAME]... [--client NAME]... [--days N]
@@ -127,15 +127,6 @@ fn certificate_params(name: &str, hosts: Vec<String>, days: u32) -> Outcome<Cert
     subject.not_before = (SystemTime::now() - DAY).into();
     subject.not_after = (SystemTime::now() + DAY * days).into();
     Ok(subject)
-}
-
-/// Encodes DER bytes as a PEM block with the given label, such as `CERTIFICATE`.
-fn pem(label: &str, der: &[u8]) -> String {
-    let lines: String = der
-        .chunks(48)
-        .map(|line| BASE64_STANDARD.encode(line) + "\n")
-        .collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 /// The directory that holds the generated keys and certificates.

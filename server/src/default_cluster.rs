@@ -143,7 +143,7 @@ fn options_for_brokers(
 }
 
 /// Points a command at the default cluster, unless its arguments already give a URL. The URL is
-/// read from the property `key` of that cluster's configuration file, and is prepended as
+/// read from the property `key` of the command's own file or of that cluster's, and is prepended as
 /// `url_option`. The file's path is prepended as `file_option`.
 fn with_default_url(
     key: &str,
@@ -152,8 +152,9 @@ fn with_default_url(
     arguments: &[String],
 ) -> Result<Vec<String>, String> {
     let own_file = value_of(arguments, &[option_name(file_option)]);
+    let has_url = |file: &&str| read_keys(file).is_ok_and(|keys| keys.get(key).is_some());
     let mut completed = Vec::new();
-    if let Some(path) = path(own_file)
+    if let Some(path) = path(own_file).or(own_file.filter(has_url).map(str::to_owned))
         && value_of(arguments, &["url"]).is_none()
     {
         completed.push(format!("{url_option}{}", address(&path, key)?));

@@ -3,12 +3,11 @@
 use std::collections::VecDeque;
 use std::error::Error as _;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -16,7 +15,7 @@ use object_store::{
     PutMode, PutPayload, RetryConfig, RetryError, UpdateVersion,
 };
 use ottla_broker::remote::{Objects, Parts, with_retries};
-use ottla_bucket::{Bucket, Setting, response_element};
+use ottla_bucket::{Setting, Settings, response_element};
 use ottla_node::remote::StoreFailure;
 use ottla_node::security::Keys;
 use ottla_protocol::Bytes;
@@ -25,18 +24,13 @@ use tokio::runtime::Handle;
 /// The default limit of a request that keeps making progress.
 const REQUEST_TIMEOUT_MS: i64 = 15 * 60_000;
 const REQUEST_TIMEOUT_KEY: &str = "storage.s3.api.call.attempt.timeout";
-const TOKEN_KEY: &str = "storage.aws.session.token";
+const PATH_STYLE_KEY: &str = "storage.s3.path.style.access.enabled";
 const SILENCE_MAX: &str = "30s";
-/// The errors by which stores other than Amazon's refuse the headers of checksums.
-const CHECKSUM_REFUSALS: &[&str] = &["InvalidArgument", "InvalidRequest", "NotImplemented"];
 const PARTS_IN_FLIGHT_MAX: usize = 2;
 
 /// An S3 bucket as the object store of tiered storage.
 struct S3 {
     store: AmazonS3,
-    /// A second client of the same bucket, for uploads.
-    with_checksums: AmazonS3,
-    refuses_checksums: AtomicBool,
     bucket: String,
     runtime: Handle,
 }
@@ -45,81 +39,45 @@ struct S3 {
 /// precedence over AWS's environment variables.
 pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, String> {
     let get = |setting| keys.get(key_of(setting));
-    let or_variable = |setting, names: [&str; 2]| {
-        get(setting).map(str::to_owned).or(names
-            .into_iter()
-            .flat_map(std::env::var)
-            .find(|value| !value.is_empty()))
-    };
-    let region = or_variable(Setting::Region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
-    let endpoint = or_variable(
-        Setting::Endpoint,
-        ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
-    );
-
     let name = get(Setting::Name)
         .ok_or_else(|| keys.blame(key_of(Setting::Name), "it names no bucket"))?;
-    let bucket = Bucket {
+    let is_path_style = keys
+        .get(PATH_STYLE_KEY)
+        .map(|_| keys.flag(PATH_STYLE_KEY, true));
+    let settings = Settings {
         name,
-        region: region.as_deref().unwrap_or("us-east-1"),
-        endpoint: endpoint.as_deref(),
-        // Amazon's certificate does not cover a host with further dots.
-        is_path_style: keys.flag(
-            "storage.s3.path.style.access.enabled",
-            endpoint.is_some() || name.contains('.'),
-        )?,
+        region: get(Setting::Region),
+        default_region: None,
+        endpoint: get(Setting::Endpoint),
+        is_path_style: is_path_style.transpose()?,
         key_id: get(Setting::KeyId),
         secret: get(Setting::Secret),
+        token: get(Setting::Token),
     };
 
     let timeout_ms = keys.number(REQUEST_TIMEOUT_KEY, REQUEST_TIMEOUT_MS)?.max(1);
-    let token = keys.get(TOKEN_KEY);
-    if token.is_some_and(|token| !token.chars().all(|letter| letter.is_ascii_graphic())) {
-        return Err(keys.blame(
-            TOKEN_KEY,
-            "a token has only letters, digits and signs of ASCII",
-        ));
-    }
-
-    let mut builder = bucket
-        .builder_with_token(token)
-        .map_err(|fault| keys.blame(key_of(fault.setting), fault.sentence))?
-        .with_config(
-            AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
-            format!("{timeout_ms}ms"),
-        )
-        .with_retry(RetryConfig {
-            max_retries: 3,
-            retry_timeout: Duration::from_secs(10),
-            ..Default::default()
-        })
-        .with_disable_bulk_delete(true);
-
-    let silence = AmazonS3ConfigKey::Client(ClientConfigKey::ReadTimeout);
-    if keys.get(REQUEST_TIMEOUT_KEY).is_none() && builder.get_config_value(&silence).is_none() {
-        builder = builder.with_config(silence, SILENCE_MAX);
-    }
-
-    let build = |builder: AmazonS3Builder| {
+    let with_timeouts = |mut builder: AmazonS3Builder| {
+        let silence = AmazonS3ConfigKey::Client(ClientConfigKey::ReadTimeout);
+        if keys.get(REQUEST_TIMEOUT_KEY).is_none() && builder.get_config_value(&silence).is_none() {
+            builder = builder.with_config(silence, SILENCE_MAX);
+        }
         builder
-            .build()
-            .map_err(|error| keys.blame(key_of(Setting::Name), error))
+            .with_config(
+                AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
+                format!("{timeout_ms}ms"),
+            )
+            .with_retry(RetryConfig {
+                max_retries: 3,
+                retry_timeout: Duration::from_secs(10),
+                ..Default::default()
+            })
     };
-    let store = build(builder.clone())?;
 
-    // The signature needs the SHA-256 of each request anyway.
-    if builder
-        .get_config_value(&AmazonS3ConfigKey::Checksum)
-        .is_none()
-    {
-        builder = builder.with_checksum_algorithm(Checksum::SHA256);
-    }
-
-    let with_checksums = build(builder.with_credentials(store.credentials().clone()))?;
+    let bucket = settings
+        .open(with_timeouts)
+        .map_err(|fault| keys.blame(key_of(fault.setting), fault.sentence))?;
     Ok(Box::new(S3 {
-        store,
-        with_checksums,
-        refuses_checksums: false.into(),
+        store: bucket.store,
         bucket: name.to_owned(),
         runtime,
     }))
@@ -133,6 +91,7 @@ fn key_of(setting: Setting) -> &'static str {
         Setting::Endpoint => "storage.s3.endpoint.url",
         Setting::KeyId => "storage.aws.access.key.id",
         Setting::Secret => "storage.aws.secret.access.key",
+        Setting::Token => "storage.aws.session.token",
     }
 }
 
@@ -149,38 +108,13 @@ impl S3 {
         outcome.map_err(|error| self.classify_error(key, &error))
     }
 
-    /// Sends one upload request with a checksum, which S3 Object Lock requires. If the store
-    /// refuses the checksum, the request is retried without it. Once such a retry succeeds, later
-    /// requests carry no checksum.
-    fn upload<T>(
-        &self,
-        key: &str,
-        request: impl AsyncFn(&AmazonS3, &Path) -> Result<T, Error>,
-    ) -> Result<T, StoreFailure> {
-        self.wait(key, async |path| {
-            if self.refuses_checksums.load(Ordering::Relaxed) {
-                return request(&self.store, path).await;
-            }
-
-            match request(&self.with_checksums, path).await {
-                Err(error) if has_code(&error, CHECKSUM_REFUSALS) => {
-                    let accepted = request(&self.store, path).await.map_err(|_| error)?;
-                    self.refuses_checksums.store(true, Ordering::Relaxed);
-                    tracing::warn!(target: "kafka.server", "the bucket {} takes no checksums", self.bucket);
-                    Ok(accepted)
-                }
-                outcome => outcome,
-            }
-        })
-    }
-
     /// Writes an object by a multipart upload, which it aborts on failure.
     fn put_parts(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure> {
-        let id = self.upload(key, async |store, path| store.create_multipart(path).await)?;
+        let id = self.wait(key, async |path| self.store.create_multipart(path).await)?;
         let outcome = self.send_parts(key, &id, parts).and_then(|sent| {
             with_retries(|| {
-                self.upload(key, async |store, path| {
-                    store.complete_multipart(path, &id, sent.clone()).await
+                self.wait(key, async |path| {
+                    self.store.complete_multipart(path, &id, sent.clone()).await
                 })
             })
         });
@@ -207,8 +141,8 @@ impl S3 {
             for (index, part) in parts.enumerate() {
                 let part = PutPayload::from(part?);
                 let send = move || {
-                    self.upload(key, async |store, path| {
-                        store.put_part(path, id, index, part.clone()).await
+                    self.wait(key, async |path| {
+                        self.store.put_part(path, id, index, part.clone()).await
                     })
                 };
                 let thread = thread::Builder::new().spawn_scoped(scope, || with_retries(send));
@@ -255,9 +189,6 @@ impl S3 {
                     response_element(error, "Message").unwrap_or_default()
                 )
             }
-            _ if cause.contains("incorrectly configured region") => {
-                format!("the bucket {bucket} is in another region: set AWS_REGION")
-            }
             _ if is_refusal || matches!(error, Error::InvalidPath { .. }) => {
                 format!("{object}: {cause}")
             }
@@ -293,8 +224,8 @@ impl Objects for S3 {
         let first = parts.next().transpose()?.unwrap_or_default();
         match parts.next() {
             Some(second) => self.put_parts(key, &mut [Ok(first), second].into_iter().chain(parts)),
-            None => self.upload(key, async |store, path| {
-                store.put(path, first.clone().into()).await.map(drop)
+            None => self.wait(key, async |path| {
+                self.store.put(path, first.into()).await.map(drop)
             }),
         }
     }
@@ -337,9 +268,10 @@ impl Objects for S3 {
                 version: None,
             }),
         };
-        self.upload(key, async |store, path| {
-            match store
-                .put_opts(path, content.clone().into(), mode.clone().into())
+        self.wait(key, async |path| {
+            match self
+                .store
+                .put_opts(path, content.clone().into(), mode.into())
                 .await
             {
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
@@ -347,7 +279,7 @@ impl Objects for S3 {
                     if has_code(&error, &["NotImplemented"])
                         || matches!(error, Error::NotImplemented { .. }) =>
                 {
-                    store.put(path, content.clone().into()).await.map(|_| true)
+                    self.store.put(path, content.into()).await.map(|_| true)
                 }
                 written => written.map(|_| true),
             }

@@ -81,7 +81,7 @@ pub const GATE: &[Phase] = &[
         "operations",
         150,
         "an operator's steps, and all parts behind logins",
-        &[PROCPS, PYTHON],
+        &[CURL, PROCPS, PYTHON],
         operations::gate,
     ),
     in_python(
@@ -262,7 +262,7 @@ pub const DEEP: &[Phase] = &[
         "ec2",
         900,
         "Terraform against a mock, and the user data",
-        &[CURL, IP, PYTHON],
+        &[CURL, IP, NFTABLES, PYTHON],
         operations::ec2,
     ),
     phase(

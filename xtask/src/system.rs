@@ -41,6 +41,7 @@ pub const JQ: Need = Packages("jq", "command -v jq");
 pub const KCAT: Need = Packages("kcat", "command -v kcat");
 pub const LOCALES: Need = Packages("locales", "test -e /usr/share/i18n/locales/ko_KR");
 pub const MARIADB: Need = Packages("mariadb-server", "command -v mariadb-install-db");
+pub const NFTABLES: Need = Packages("nftables", "PATH=$PATH:/usr/sbin; command -v nft");
 pub const NODE: Need = Packages("nodejs npm", "command -v node && command -v npm");
 pub const OPENSSL: Need = Packages("openssl", "command -v openssl");
 pub const POSTGRES: Need = Packages(

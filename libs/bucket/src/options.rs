@@ -27,15 +27,15 @@ pub(crate) type InvalidOption = Box<dyn Error + Send + Sync>;
 pub(crate) struct Options<'a>(pub(crate) &'a ClientOptions);
 
 impl Options<'_> {
-    /// Builds the TLS configuration, which trusts the system's root certificates and the proxy's CA
-    /// certificate, if one is set.
+    /// Builds the TLS configuration, which trusts the system's root certificates and those of the
+    /// options.
     pub(crate) fn tls(&self) -> Result<ClientConfig, InvalidOption> {
         // A trust store in Java's options is meant for Kafka, and would lack Amazon's authorities.
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let of_proxy = self.text(Key::ProxyCaCertificate);
+        let further = self.text(Key::ProxyCaCertificate);
         roots.add_parsable_certificates(
-            CertificateDer::pem_slice_iter(of_proxy.as_bytes()).flatten(),
+            CertificateDer::pem_slice_iter(further.as_bytes()).flatten(),
         );
 
         #[allow(deprecated, reason = "ring is the only provider here")]

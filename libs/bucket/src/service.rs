@@ -23,6 +23,8 @@ use crate::options::{InvalidOption, Options};
 use crate::upload::{Upload, wait_for_stall};
 
 const REDIRECTS_MAX: usize = 10;
+/// The response header in which S3 names a bucket's region.
+pub(crate) const BUCKET_REGION: &str = "x-amz-bucket-region";
 
 /// The factory from which `object_store` gets its HTTP client.
 #[derive(Debug)]
@@ -113,7 +115,8 @@ impl HttpService for Service {
             };
             let may_follow =
                 request.method().is_safe() || matches!(response.status().as_u16(), 307 | 308);
-            let location = if may_follow {
+            // A request for another region needs a new signature, which the adapter makes.
+            let location = if may_follow && !response.headers().contains_key(BUCKET_REGION) {
                 redirect(request.uri(), &response)
             } else {
                 None
@@ -237,19 +240,15 @@ mod tests {
             "HTTP/1.0 307 Moved\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n",
             "HTTP/1.0 404 No\r\nContent-Length: 25\r\n\r\n<Code>NoSuchBucket</Code>",
         ]);
-        let endpoint = Some(&*url);
-        let key_id = Some("id");
-        let secret = Some("secret");
-        let bucket = crate::Bucket {
+        let settings = crate::Settings {
             name: "b",
-            region: "r",
-            endpoint,
-            is_path_style: true,
-            key_id,
-            secret,
+            endpoint: Some(&url),
+            key_id: Some("id"),
+            secret: Some("secret"),
+            ..Default::default()
         };
 
-        let store = bucket.builder().unwrap().build().unwrap();
+        let store = settings.open(|builder| builder).unwrap().store;
         let error = wait(store.get(&"AccessDenied".into())).unwrap_err();
         assert_eq!(
             crate::response_element(&error, "Code"),

@@ -60,7 +60,7 @@ impl Connector for S3Sink {
     }
 
     fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
-        [Settings::new(config).err(), store::builder(config).err()]
+        [Settings::new(config).err(), store::open(config).err()]
             .into_iter()
             .flatten()
             .collect()

@@ -9,6 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 
+/// The request header in which a node tells a service the URL that the client has called, such as
+/// `https://kafka:8443`. The client cannot reach the service's own address.
+pub const CALLED_URL: &str = "ottla-called-url";
+
 /// Returns whether the `Host` header names this server: by an IP address, a loopback name or one of
 /// `own_names`, which must be in lower case.
 pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {

@@ -1,11 +1,14 @@
 //! `ottla lake add`, `list` and `remove`, which ask a running lake.
 
+mod engines;
+
 use std::io::{IsTerminal as _, Write as _, stderr, stdout};
 use std::time::Duration;
 
 use axum::http::Method;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{Args, Parser};
+use ottla_auth::Keys;
 use ottla_base::tree::IntoTree as _;
 use ottla_link::command::read_keys;
 use ottla_link::links::wait;
@@ -101,6 +104,8 @@ struct Client {
     endpoint: Endpoint,
     authorization: Option<String>,
     prints_json: bool,
+    /// The settings of `--command-config`.
+    keys: Keys,
 }
 
 /// Runs `lake add`, `lake list` or `lake remove`. Returns `None` for any other arguments, which are
@@ -185,6 +190,7 @@ impl Client {
             endpoint: Endpoint::new(&url, &keys).map_err(|why| format!("--url: {why}"))?,
             authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
             prints_json: output == "json",
+            keys,
         })
     }
 
@@ -245,13 +251,7 @@ impl Client {
             _ => format!("{name} is added: `ottla lake list` shows its progress."),
         };
 
-        let engines = [
-            ("DuckDB", "duckdb"),
-            ("PyIceberg", "pyiceberg"),
-            ("Spark", "spark"),
-        ];
-        let lines =
-            engines.map(|(engine, key)| format!("\n{engine}:\n  {}", text(&table["attach"][key])));
+        let lines = engines::lines(&table["attach"], &self.endpoint.url, &self.keys);
         let has = |name| {
             table["columns"]
                 .as_array()
@@ -270,7 +270,7 @@ impl Client {
         } else {
             String::new()
         };
-        Ok(format!("{outcome}{doubt}{advice}\n{}", lines.concat()))
+        Ok(format!("{outcome}{doubt}{advice}\n{lines}"))
     }
 
     /// Fetches the lake's list of tables, and formats it for the terminal as text or as JSON.

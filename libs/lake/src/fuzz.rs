@@ -11,6 +11,7 @@ pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
     ("lake_json", json),
     ("lake_layout", layout),
     ("lake_signature", crate::server::fuzz),
+    ("aws_profile", ottla_bucket::fuzz),
     ("lake_deleted_keys", crate::table::fuzz_deleted_keys),
 ];
 

@@ -48,13 +48,13 @@ keys! {
     /// The place of the tables' files: a directory, or `s3://BUCKET/PREFIX`.
     WAREHOUSE = "warehouse", Text("data-lake");
     /// The URL of the S3 service. Readers get it from the catalog.
-    S3_ENDPOINT = "s3.endpoint", OptionalText("Amazon's");
-    /// The bucket's region, else that of `AWS_REGION`. Readers get it from the catalog.
-    S3_REGION = "s3.region", Text("us-east-1");
+    S3_ENDPOINT = "s3.endpoint", OptionalText("that of AWS's variables or profile, else Amazon's");
+    /// The region that is asked first. Readers get the bucket's own from the catalog.
+    S3_REGION = "s3.region", OptionalText("that of AWS's variables or profile, else us-east-1");
     /// Whether the bucket is named in the path, not in the host. Readers get it from the catalog.
-    S3_PATH_STYLE = "s3.path-style-access", OptionalFlag("true with s3.endpoint");
+    S3_PATH_STYLE = "s3.path-style-access", OptionalFlag("true with an endpoint, or a dot in the name");
     /// The access key for S3. Without it the lake tries AWS's variables, a web identity, the
-    /// credentials file, the container's role and the instance's.
+    /// profile, the container's role and the instance's.
     S3_KEY_ID = "s3.access-key-id", OptionalText("none");
     /// The secret of `s3.access-key-id`.
     S3_SECRET = "s3.secret-access-key", OptionalText("none");

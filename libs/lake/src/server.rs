@@ -17,6 +17,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use ottla_http::Cluster;
+use ottla_http::hosts::CALLED_URL;
 use ottla_part::Http;
 use ottla_part::process::{self, until_shutdown};
 use serde_json::json;
@@ -200,21 +201,21 @@ impl Service {
     }
 
     /// Returns the base URL at which the client that sent `headers` can reach this lake instance.
-    /// It is the advertised URL if one is configured, or else is built from the `Host` header. The
-    /// fallback is the instance's own URL.
+    /// It is the advertised URL if one is configured, or else the one that the client has called.
     fn url_for(&self, headers: &HeaderMap) -> String {
         if let Some(url) = &self.lake.settings.advertised_url {
             return url.clone();
         }
 
+        let text = |name: &str| headers.get(name)?.to_str().ok();
         let scheme = self.url.split(':').next().unwrap_or_default();
-        let host = headers
-            .get(header::HOST)
-            .and_then(|host| host.to_str().ok());
-        match host.map(|host| format!("{scheme}://{host}")) {
-            Some(called) if is_https(&called).is_ok() => called,
-            _ => self.url.clone(),
-        }
+        let called = match text(CALLED_URL) {
+            Some(of_node) => Some(of_node.to_owned()),
+            None => text("host").map(|host| format!("{scheme}://{host}")),
+        };
+        called
+            .filter(|url| is_https(url).is_ok())
+            .unwrap_or_else(|| self.url.clone())
     }
 }
 

@@ -1,6 +1,5 @@
 //! The tables' files, in a directory or in a bucket. Iceberg names them by URLs.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,8 +15,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 use ottla_auth::Keys;
-use ottla_base::tree::IntoTree as _;
-use ottla_bucket::{Bucket, Fault, Setting};
+use ottla_bucket::{Bucket, Fault, Setting, Settings};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::error::{Error, Result};
@@ -25,7 +23,6 @@ use crate::keys::{S3_ENDPOINT, S3_KEY_ID, S3_PATH_STYLE, S3_REGION, S3_SECRET, W
 
 /// The name under which a directory is served.
 pub(crate) const SERVED_BUCKET: &str = "lake";
-pub(crate) const DEFAULT_REGION: &str = S3_REGION.kind.0;
 /// The least that S3 takes for a part. An open file holds two: one fills while one is sent.
 const PART_BYTES: usize = 5 << 20;
 /// After so many retries the writer reports the error, and restarts from its last commit.
@@ -47,8 +44,7 @@ pub(crate) struct Warehouse {
 #[derive(Clone, Debug)]
 pub(crate) enum StorageKind {
     Directory(PathBuf),
-    /// A bucket, with the properties by which a reader finds it.
-    Bucket(BTreeMap<&'static str, String>),
+    Bucket(Bucket),
 }
 
 impl Warehouse {
@@ -100,46 +96,29 @@ impl Warehouse {
             return Err(WAREHOUSE.blame(keys, "it is s3://BUCKET/PREFIX"));
         }
 
-        let mut variables = ["AWS_REGION", "AWS_DEFAULT_REGION"]
-            .into_iter()
-            .flat_map(std::env::var);
-        let region = if S3_REGION.is_set(keys) {
-            None
-        } else {
-            variables.find(|region| !region.is_empty())
-        };
-        let bucket = Bucket {
+        let settings = Settings {
             name,
-            region: region.as_deref().unwrap_or(S3_REGION.get(keys)),
+            region: S3_REGION.get(keys),
             endpoint: S3_ENDPOINT.get(keys),
-            is_path_style: S3_PATH_STYLE.get(keys)?.unwrap_or(S3_ENDPOINT.is_set(keys)),
+            is_path_style: S3_PATH_STYLE.get(keys)?,
             key_id: S3_KEY_ID.get(keys),
             secret: S3_SECRET.get(keys),
+            ..Settings::default()
         };
-
         let retry = RetryConfig {
             max_retries: RETRIES_MAX,
             retry_timeout: RETRY_TIMEOUT,
             ..Default::default()
         };
-        let builder = bucket
-            .builder()
+        let bucket = settings
+            .open(|builder| builder.with_retry(retry))
             .map_err(|fault| config_error_message(keys, fault))?;
-        let store = Arc::new(
-            builder
-                .with_retry(retry)
-                .build()
-                .map_err(|error| WAREHOUSE.blame(keys, error))?,
-        );
 
-        let properties = reader_properties(bucket.endpoint, bucket.region, bucket.is_path_style);
-        let root = format!("s3://{name}");
-        let url = format!("s3://{path}");
         Ok(Self {
-            store,
-            root,
-            url,
-            place: StorageKind::Bucket(properties),
+            store: Arc::new(bucket.store.clone()),
+            root: format!("s3://{name}"),
+            url: format!("s3://{path}"),
+            place: StorageKind::Bucket(bucket),
         })
     }
 
@@ -241,31 +220,13 @@ impl Warehouse {
     }
 }
 
-/// Builds the S3 properties that a reader needs to reach the bucket, under the names of Iceberg's
-/// libraries for Java, Python and Rust.
-pub(crate) fn reader_properties(
-    endpoint: Option<&str>,
-    region: &str,
-    is_path_style: bool,
-) -> BTreeMap<&'static str, String> {
-    let all = [
-        (S3_REGION.name, region),
-        ("client.region", region),
-        (S3_PATH_STYLE.name, &is_path_style.to_string()),
-    ];
-    all.into_iter()
-        .chain(endpoint.map(|url| (S3_ENDPOINT.name, url)))
-        .map(|(key, value)| (key, value.to_owned()))
-        .into_map()
-}
-
 /// Converts a fault in the bucket's settings to a message that names the configuration key.
 fn config_error_message(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
     let key = match setting {
         Setting::Name => WAREHOUSE.name,
         Setting::Region => S3_REGION.name,
         Setting::Endpoint => S3_ENDPOINT.name,
-        Setting::KeyId => S3_KEY_ID.name,
+        Setting::KeyId | Setting::Token => S3_KEY_ID.name,
         Setting::Secret => S3_SECRET.name,
     };
     keys.blame(key, sentence)

@@ -255,13 +255,3 @@ pub async fn send(
         .send(request, body_bytes_max)
         .await
 }
-
-/// Sends one HTTP request on a new connection, without a proxy, and returns what `read` makes of
-/// the response. See [`Client::open`].
-pub async fn exchange<T, Read: Future<Output = io::Result<T>>>(
-    request: Request<Bytes>,
-    tls: Option<&Connector>,
-    read: impl FnOnce(Response<Incoming>) -> Read,
-) -> io::Result<T> {
-    read(Client::direct(tls.cloned()).open(request).await?).await
-}

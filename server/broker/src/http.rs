@@ -1,10 +1,11 @@
 //! HTTP: the page, the console, Burrow's API, `/health`, `/ready`, `/metrics`, and the WebSockets
-//! `/kafka/{node}` (this one or another) and `/events`.
+//! `/kafka/{node}` (this one or another) and `/events`. Query engines reach the lake through it too.
 
 mod burrow;
 pub(crate) mod console;
 mod demo;
 pub mod events;
+mod lake;
 mod login;
 pub mod metrics;
 pub mod page;
@@ -144,12 +145,13 @@ fn router(web: Web, console: Option<Arc<ConsoleState>>) -> Router {
                 metrics::respond_with(&*web.metered, lag.as_deref()).await
             }),
         )
-        .merge(console.map(console::routes).unwrap_or_default())
+        .merge(console.clone().map(console::routes).unwrap_or_default())
         .fallback(page::serve)
         .layer(middleware::from_fn_with_state(
             web.clone(),
             login::authenticate,
         ))
+        .layer(middleware::from_fn_with_state(console, lake::pass_through))
         .route(
             "/ready",
             get(async move |State(web): State<Web>| ready(&web, starting.is_closed())),

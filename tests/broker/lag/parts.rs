@@ -99,7 +99,8 @@ fn a_request_reaches_only_a_named_part_and_only_as_json() {
             "415",
             "application/json",
         ),
-        ("sql/ksql", &["-X", "DELETE"], "415", "application/json"),
+        ("sql/ksql", &["-X", "DELETE"], "207", "delete /base/ksql"),
+        ("sql/ksql", &["-X", "POST"], "207", "post /base/ksql"),
         ("sql/ksql", &["-X", "TRACE"], "405", "TRACE"),
         (
             "sql/ksql",

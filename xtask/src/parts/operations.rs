@@ -17,7 +17,7 @@ const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
 
 pub fn gate(given: &Given) -> Outcome {
     run(
-        unittest("env", "clusters scaling parts part_logins")?,
+        unittest("env", "clusters scaling parts part_logins open_ports")?,
         given.limit,
     )
 }
@@ -185,7 +185,10 @@ pub fn ec2(given: &Given) -> Outcome {
 
 pub fn tiers(given: &Given) -> Outcome {
     run(
-        unittest("env", "tiers damage folders recovery health journal")?,
+        unittest(
+            "env",
+            "tiers buckets damage folders recovery health journal",
+        )?,
         given.limit,
     )
 }

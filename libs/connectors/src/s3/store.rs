@@ -10,7 +10,7 @@ use object_store::{
     Attribute, Attributes, BackoffConfig, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt,
     PutMode, PutOptions, RetryConfig,
 };
-use ottla_bucket::{Bucket, Fault, Setting, response_element};
+use ottla_bucket::{Fault, Setting, Settings, response_element};
 use ottla_connect_api::{Config, ConfigKey, Context, Error, Result};
 use tokio::runtime::Runtime;
 
@@ -21,6 +21,8 @@ const REGION: &str = "s3.region";
 const URL: &str = "store.url";
 const KEY_ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
+/// The default of Confluent's connector.
+const DEFAULT_REGION: &str = "us-west-2";
 /// The object metadata key that holds the id of the records' topic.
 const TOPIC_ID: Attribute = Attribute::Metadata(Cow::Borrowed("ottla-topic-id-v1"));
 /// S3's minimum size for all parts of a multipart upload but the last.
@@ -39,16 +41,15 @@ pub(super) fn keys() -> [ConfigKey; 14] {
             .high()
             .doc("The bucket, which must exist."),
         ConfigKey::string(REGION)
-            .default("us-west-2")
-            .non_empty()
-            .doc("The bucket's region."),
+            .optional()
+            .doc("The region that is asked first: else that of AWS's variables or profile, or us-west-2."),
         ConfigKey::string(URL)
             .optional()
             .high()
-            .doc("The address of a store that is not Amazon's, such as http://minio:9000."),
+            .doc("The address of a store that is not Amazon's, such as http://minio:9000. Without one, AWS's variables and profile are tried."),
         text(
             KEY_ID,
-            "The access key. Without one, AWS's variables, credentials file and roles are tried.",
+            "The access key. Without one, AWS's variables, profile and roles are tried.",
         )
         .high(),
         ConfigKey::password(SECRET)
@@ -90,50 +91,53 @@ pub(super) fn keys() -> [ConfigKey; 14] {
     ]
 }
 
-/// Sets up an S3 client builder with the connector's bucket, credentials, retry, proxy and
-/// encryption settings.
-pub(super) fn builder(config: &Config) -> Result<AmazonS3Builder> {
-    let bucket = Bucket {
+/// Creates a client of the connector's bucket. It sends no request.
+pub(super) fn open(config: &Config) -> Result<AmazonS3> {
+    let settings = Settings {
         name: config.string(BUCKET),
-        region: config.string(REGION),
+        region: config.optional(REGION),
+        default_region: Some(DEFAULT_REGION),
         endpoint: config.optional(URL),
-        is_path_style: config.boolean("s3.path.style.access.enabled"),
+        is_path_style: Some(config.boolean("s3.path.style.access.enabled")),
         key_id: config.optional(KEY_ID),
         secret: config.optional(SECRET),
+        token: None,
     };
-    let backoff = BackoffConfig {
-        init_backoff: Duration::from_millis(config.long("s3.retry.backoff.ms") as u64),
-        ..BackoffConfig::default()
-    };
-    let mut builder = bucket
-        .builder()
-        .map_err(to_config_error)?
-        .with_retry(RetryConfig {
-            backoff,
-            max_retries: config.int("s3.part.retries") as usize,
-            ..RetryConfig::default()
-        });
+    let bucket = settings.open(|builder| with_encryption(with_transport(builder, config), config));
+    Ok(bucket.map_err(to_config_error)?.store)
+}
 
-    if let Some(proxy) = config.optional("s3.proxy.url") {
-        builder = builder.with_proxy_url(proxy);
-    }
-    Ok(
-        match (
-            config.string("s3.ssea.name"),
-            config.optional("s3.sse.kms.key.id"),
-            config.optional("s3.sse.customer.key"),
-        ) {
-            ("", ..) => builder,
-            ("aws:kms", Some(key), _) => builder.with_sse_kms_encryption(key),
-            ("AES256", _, Some(key)) => builder.with_ssec_encryption(key),
-            (kind, ..) => builder.with_config(
-                "aws_server_side_encryption"
-                    .parse()
-                    .map_err(Error::failed)?,
-                kind,
-            ),
+/// Applies the settings for retries and the proxy.
+fn with_transport(builder: AmazonS3Builder, config: &Config) -> AmazonS3Builder {
+    let builder = builder.with_retry(RetryConfig {
+        backoff: BackoffConfig {
+            init_backoff: Duration::from_millis(config.long("s3.retry.backoff.ms") as u64),
+            ..BackoffConfig::default()
         },
-    )
+        max_retries: config.int("s3.part.retries") as usize,
+        ..RetryConfig::default()
+    });
+    match config.optional("s3.proxy.url") {
+        Some(proxy) => builder.with_proxy_url(proxy),
+        None => builder,
+    }
+}
+
+fn with_encryption(builder: AmazonS3Builder, config: &Config) -> AmazonS3Builder {
+    match (
+        config.string("s3.ssea.name"),
+        config.optional("s3.sse.kms.key.id"),
+        config.optional("s3.sse.customer.key"),
+    ) {
+        ("", ..) => builder,
+        ("aws:kms", Some(key), _) => builder.with_sse_kms_encryption(key),
+        ("AES256", _, Some(key)) => builder.with_ssec_encryption(key),
+        (kind, ..) => {
+            // The library does not export the type of this key.
+            let key = "aws_server_side_encryption".parse();
+            builder.with_config(key.expect("a key of object_store"), kind)
+        }
+    }
 }
 
 /// Converts a fault in the bucket's settings to an error that names the configuration key.
@@ -142,7 +146,7 @@ fn to_config_error(Fault { setting, sentence }: Fault) -> Error {
         Setting::Name => BUCKET,
         Setting::Region => REGION,
         Setting::Endpoint => URL,
-        Setting::KeyId => KEY_ID,
+        Setting::KeyId | Setting::Token => KEY_ID,
         Setting::Secret => SECRET,
     };
     Error::setting(key, sentence)
@@ -213,11 +217,8 @@ impl Store {
     /// Creates the client for the configured S3 bucket. It tries a listing, so that a wrong bucket
     /// or access key fails now rather than at the first upload.
     pub(super) fn new(config: &Config, context: &Context) -> Result<Self> {
-        let bucket = builder(config)?
-            .build()
-            .map_err(|error| Error::setting(BUCKET, error))?;
         let store = Self {
-            bucket,
+            bucket: open(config)?,
             runtime: runtime()?,
             context: context.clone(),
         };

@@ -5,7 +5,6 @@ use std::io::Read;
 use std::time::Duration;
 
 use object_store::{ObjectStore, ObjectStoreExt};
-use ottla_bucket::Bucket;
 use ottla_connect_api::{Record, TopicPartition};
 use ottla_schema::{Schema, SchemaAndValue, Value};
 use ottla_tests::databases::S3;
@@ -33,19 +32,14 @@ pub fn settings(server: &S3, top: &str) -> Settings {
 
 /// The objects below `top`, by the rest of their names.
 pub fn objects(server: &S3, top: &str) -> BTreeMap<String, Vec<u8>> {
-    let bucket = Bucket {
+    let settings = ottla_bucket::Settings {
         name: S3::BUCKET,
-        region: "us-east-1",
         endpoint: Some(&server.url()),
-        is_path_style: true,
         key_id: Some("key-of-tests"),
         secret: Some("secret-of-tests"),
+        ..Default::default()
     };
-    let bucket = bucket
-        .builder()
-        .expect("its settings")
-        .build()
-        .expect("a client");
+    let bucket = settings.open(|builder| builder).expect("a client").store;
 
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

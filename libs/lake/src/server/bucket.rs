@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::any;
 use object_store::path::Path;
 use object_store::{GetRange, ObjectStoreExt as _};
+use ottla_http::hosts::CALLED_URL;
 use ottla_link::process::now_ms;
 
 use super::signature::Signature;
@@ -41,7 +42,7 @@ async fn serve(
     State(service): State<Arc<Service>>,
     method: Method,
     uri: Uri,
-    headers: HeaderMap,
+    mut headers: HeaderMap,
 ) -> Result<Response<Body>, S3Error> {
     let warehouse = &service.lake.home.warehouse;
     if !matches!(warehouse.place, StorageKind::Directory(_)) || service.lake.catalog_url.is_some() {
@@ -58,6 +59,15 @@ async fn serve(
             "MethodNotAllowed",
             "The tables are read only.",
         ));
+    }
+
+    // A reader has signed the host that it called, which is the node's if that passed it on.
+    let signed_host = headers.get(CALLED_URL).and_then(|url| {
+        let (_, host) = url.to_str().ok()?.split_once("://")?;
+        host.parse().ok()
+    });
+    if let Some(host) = signed_host {
+        headers.insert(header::HOST, host);
     }
 
     let path = authorize(&service.keys, &method, &uri, &headers, now_ms() / 1_000)?;

@@ -12,6 +12,7 @@ use axum::routing::{any, get, post};
 use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_base::tree::IntoTree as _;
+use ottla_bucket::{Address, DEFAULT_REGION};
 use ottla_http::{Caller, Login, Operation, Refusal};
 use ottla_link::process::now_ms;
 use serde::Serialize;
@@ -22,7 +23,8 @@ use super::keys::{LIFETIME_S, TOKEN_PREFIX};
 use super::{ErrorResponse, Service, json_response, parameter};
 use crate::catalog::{Builtin, TableName};
 use crate::error::Error;
-use crate::warehouse::{DEFAULT_REGION, StorageKind, reader_properties};
+use crate::keys::{S3_ENDPOINT, S3_KEY_ID, S3_PATH_STYLE, S3_REGION, S3_SECRET};
+use crate::warehouse::{SERVED_BUCKET, StorageKind};
 
 pub(super) const PREFIX: &str = "/iceberg/";
 /// The advertised endpoints. Clients then skip the others, such as views.
@@ -282,38 +284,15 @@ async fn table(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
 
-    let warehouse = &service.lake.home.warehouse;
-    let config = match &warehouse.place {
-        StorageKind::Bucket(properties) => properties.clone(),
-        StorageKind::Directory(_) => {
-            // ClickHouse joins the endpoint and a file's path rightly only after a slash.
-            let agent = headers
-                .get(header::USER_AGENT)
-                .and_then(|value| value.to_str().ok());
-            let slash = if agent.is_none_or(|agent| agent.contains("ClickHouse")) {
-                "/"
-            } else {
-                ""
-            };
-            let mut config = reader_properties(
-                Some(&(service.url_for(&headers) + slash)),
-                DEFAULT_REGION,
-                true,
-            );
-            let (key, secret) = service.keys.issue_access_key(table, now_ms() / 1_000);
-            config.extend([("s3.access-key-id", key), ("s3.secret-access-key", secret)]);
-            config
-        }
-    };
-
-    let metadata = warehouse.get(location).await?;
+    // This read comes first, since a bucket's response may correct its region.
+    let metadata = service.lake.home.warehouse.get(location).await?;
     let metadata = serde_json::from_slice(&metadata).map_err(Error::from)?;
     let loaded = json_response(
         StatusCode::OK,
         &Loaded {
             metadata_location: location,
             metadata,
-            config,
+            config: service.reader_properties(table, &headers),
         },
     );
     Ok(([(header::CACHE_CONTROL, "no-store")], loaded).into_response())
@@ -335,6 +314,43 @@ async fn reject_unsupported(_: CatalogCaller, method: Method) -> ErrorResponse {
 }
 
 impl Service {
+    /// Returns the properties with which the reader that sent `headers` gets a table's files.
+    fn reader_properties(
+        &self,
+        table: &TableName,
+        headers: &HeaderMap,
+    ) -> BTreeMap<&'static str, String> {
+        if let StorageKind::Bucket(bucket) = &self.lake.home.warehouse.place {
+            return bucket_properties(bucket.address());
+        }
+
+        // ClickHouse joins the endpoint and a file's path rightly only after a slash.
+        let agent = headers
+            .get(header::USER_AGENT)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
+        let slash = if agent.is_empty() || agent.contains("ClickHouse") {
+            "/"
+        } else {
+            ""
+        };
+        let mut properties = bucket_properties(Address {
+            name: SERVED_BUCKET.to_owned(),
+            region: DEFAULT_REGION.to_owned(),
+            endpoint: Some(self.url_for(headers) + slash),
+            is_path_style: true,
+        });
+
+        let (key, secret) = self.keys.issue_access_key(table, now_ms() / 1_000);
+        properties.extend([
+            (S3_KEY_ID.name, key),
+            (S3_SECRET.name, secret),
+            // Trino takes a catalog's key only together with a token. Nothing checks it.
+            ("s3.session-token", "unused".to_owned()),
+        ]);
+        properties
+    }
+
     /// Lists the Iceberg catalog's namespaces. They come in pairs: one for data tables and one for
     /// error tables. All ordinary topics share a pair, and each database under change data capture
     /// has its own.
@@ -369,4 +385,15 @@ impl Service {
             .filter_map(|name| Builtin::location(&tables, &name).map(|location| (name, location)))
             .collect())
     }
+}
+
+/// Describes a bucket under the names of Iceberg's libraries for Java, Python and Rust.
+fn bucket_properties(address: Address) -> BTreeMap<&'static str, String> {
+    let always = [
+        (S3_REGION.name, address.region.clone()),
+        ("client.region", address.region),
+        (S3_PATH_STYLE.name, address.is_path_style.to_string()),
+    ];
+    let endpoint = address.endpoint.map(|url| (S3_ENDPOINT.name, url));
+    always.into_iter().chain(endpoint).into_map()
 }

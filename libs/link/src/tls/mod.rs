@@ -24,6 +24,7 @@ mod trust;
 use std::io;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_auth::{Keys, User};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -38,6 +39,7 @@ pub use self::any_server::trust_any_server;
 use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;
+pub use self::settings::authorities_as_pem;
 #[doc(hidden)]
 pub use self::settings::java_trust_store_path;
 pub(crate) use self::settings::use_java_key_store;
@@ -194,6 +196,15 @@ impl Connector {
         let worded = |sentence| io::Error::other(rustls::Error::General(sentence));
         with_cause(Transport::encrypted(stream, tls.into()), worded).await
     }
+}
+
+/// Writes a key or a certificate as a block of PEM, such as one with the label `CERTIFICATE`.
+pub fn pem(label: &str, der: &[u8]) -> String {
+    let lines: String = der
+        .chunks(48)
+        .map(|line| BASE64_STANDARD.encode(line) + "\n")
+        .collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 /// Builds the crypto provider with the configured cipher suites. It is always passed explicitly,

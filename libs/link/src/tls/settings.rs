@@ -7,7 +7,7 @@ use super::identity::{Identities, Identity, now};
 use super::passwords::Budget;
 use super::path::Anchors;
 use super::store::{MALFORMED_CERTIFICATE, Store};
-use super::{CLIENT_AUTH, KEY_STORE};
+use super::{CLIENT_AUTH, KEY_STORE, pem};
 use crate::java_options;
 use crate::process::warn_once;
 
@@ -119,6 +119,20 @@ pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String
         certificates: store.trusted,
         description: format!("the trust store ({place})"),
     })
+}
+
+/// Returns the trust store of `ssl.truststore.*` and the system's authorities as one file of PEM,
+/// for programs that cannot read Kafka's settings. Returns `None` if the keys name no trust store.
+pub fn authorities_as_pem(keys: &Keys) -> Result<Option<String>, String> {
+    let Some(own) = load_store(keys, &["ssl.truststore.certificates"], TRUST_STORE)? else {
+        return Ok(None);
+    };
+    let all = [own.store.trusted, system_authorities().certificates].concat();
+    Ok(Some(
+        all.iter()
+            .map(|trusted| pem("CERTIFICATE", &trusted.der))
+            .collect(),
+    ))
 }
 
 /// Checks that a certificate of the trust store is usable.

@@ -63,21 +63,27 @@ impl RemoteBackend {
             .config_file
             .as_deref()
             .map(ottla_link::command::read_keys)
-            .transpose()?;
+            .transpose()?
+            .unwrap_or_default();
         let url = if url.contains("://") {
             url.to_owned()
         } else {
             format!("http://{url}")
         };
-        let server = Endpoint::new(&url, &keys.unwrap_or_default())?;
+        let server = Endpoint::new(&url, &keys)?;
         let basic = login
             .user
             .as_ref()
             .zip(login.password.as_ref())
             .map(|(user, password)| basic_authorization(user, password));
+        let bearer = login.token.as_ref().map(|token| format!("Bearer {token}"));
+        let of_file = keys
+            .get("basic.auth.user.info")
+            .and_then(|login| login.split_once(':'))
+            .map(|(user, password)| basic_authorization(user, password));
 
         let mut headers = HeaderMap::new();
-        if let Some(login) = basic.or(login.token.as_ref().map(|token| format!("Bearer {token}"))) {
+        if let Some(login) = basic.or(bearer).or(of_file) {
             let login = HeaderValue::try_from(login).map_err(|_| "--token: it is not a token")?;
             headers.insert(header::AUTHORIZATION, login);
         }

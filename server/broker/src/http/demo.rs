@@ -54,7 +54,7 @@ pub(super) async fn respond(
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Error> {
-    parts::validate_request(&method, "", &headers)?;
+    parts::require_json(&headers)?;
     let demo = Demo {
         console,
         rights,

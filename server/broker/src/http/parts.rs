@@ -7,21 +7,22 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
 use axum::http::{self, HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use http_body_util::{BodyExt as _, Full};
 use ottla_http::Bodies;
-use ottla_link::http_client::exchange;
-use ottla_link::internal::spawn;
+use ottla_http::hosts::CALLED_URL;
+use ottla_link::http_client::{Client, io_error};
 use ottla_node::security::Keys;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::console::{ConsoleState, Error};
+use super::lake;
 use super::rights::Rights;
 use crate::lag::Endpoint;
 
@@ -135,13 +136,35 @@ impl Parts {
         described.collect()
     }
 
-    /// Looks up a service to which the console proxies requests. Returns the configuration key that
-    /// locates it, the command that starts it, and its endpoint.
-    fn find(&self, name: &str) -> Option<(&'static str, &'static str, &OnceLock<Endpoint>)> {
+    /// Looks up a service by its name. The error says how to set up one that has no URL.
+    pub(super) fn find(&self, name: &str) -> Result<Upstream<'_>, Error> {
         let mut all = PARTS.into_iter().zip(&*self.endpoints);
-        all.find(|((own, ..), _)| *own == name)
-            .map(|((_, key, command), endpoint)| (key, command, endpoint))
+        let ((name, key, command), endpoint) = all
+            .find(|((own, ..), _)| *own == name)
+            .ok_or_else(|| Error::not_found("no such route"))?;
+        let endpoint = endpoint.get().ok_or_else(|| {
+            Error::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "part_not_configured",
+                format!(
+                    "the part {name} is not set up: start it with `{command}`, and set {key} to its URL"
+                ),
+            )
+        })?;
+        Ok(Upstream {
+            name,
+            command,
+            endpoint,
+        })
     }
+}
+
+/// A service to which requests are forwarded.
+pub(super) struct Upstream<'a> {
+    name: &'static str,
+    /// The command that starts it.
+    command: &'static str,
+    endpoint: &'a Endpoint,
 }
 
 /// Handles `/console/api/{*path}` by proxying the request to the service that the path names.
@@ -162,101 +185,46 @@ pub(super) async fn proxy_request(
     let (head, body) = request.into_parts();
     let below = head.uri.path().trim_start_matches("/console/api/");
     let (name, path) = below.split_once('/').unwrap_or((below, ""));
-    let (key, command, endpoint) = console
-        .parts
-        .find(name)
-        .ok_or_else(|| Error::not_found("no such route"))?;
-    validate_request(&head.method, path, &head.headers)?;
-
-    let endpoint = endpoint.get().ok_or_else(|| {
-        let message = format!(
-            "the part {name} is not set up: start it with `{command}`, and set {key} to its URL"
-        );
-        Error::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "part_not_configured",
-            message,
-        )
-    })?;
-    let failed = |error: io::Error| match error.kind() {
-        io::ErrorKind::ConnectionRefused => {
-            let message =
-                format!("the part {name} does not run at {endpoint:?}: start it with `{command}`");
-            Error::new(StatusCode::SERVICE_UNAVAILABLE, "part_not_running", message)
-        }
-        _ => Error::new(
-            StatusCode::BAD_GATEWAY,
-            "part_failed",
-            format!("the part {name} at {endpoint:?}: {error}"),
-        ),
-    };
-
-    // A part without logins would do anything for anybody, as its own Kafka user.
-    if !rights.may_alter_cluster().await && !asks_for_logins(endpoint).await.map_err(failed)? {
-        return Err(Error::forbidden(format!(
-            "the part {name} asks for no login, so {}Alter on the cluster",
-            ottla_auth::NEEDS_PERMISSION
-        )));
+    let service = console.parts.find(name)?;
+    check_request(&head.method, path)?;
+    // A form of another site can send a POST, but no JSON.
+    if head.method == Method::POST && !body.is_end_stream() {
+        require_json(&head.headers)?;
     }
+    service.check_access(rights).await?;
 
-    let query = head
-        .uri
-        .query()
-        .map(|query| format!("?{query}"))
-        .unwrap_or_default();
-    let mut passed = http::Request::builder()
-        .method(head.method)
-        .uri(url(endpoint, &format!("{path}{query}")));
-    for (name, value) in head
-        .headers
-        .iter()
-        .filter(|(name, _)| PASSED_ON.contains(&name.as_str()))
-    {
-        passed = passed.header(name, value);
+    let mut headers = HeaderMap::new();
+    for (name, value) in &head.headers {
+        if PASSED_ON.contains(&name.as_str()) {
+            headers.append(name, value.clone());
+        }
     }
 
     // The part sees this machine as its client, for ACLs and for the files that a connector names.
     if console.has_logins || !rights.is_on_this_machine() {
-        passed = passed.header(header::FORWARDED, rights.forwarded());
+        let forwarded = HeaderValue::try_from(rights.forwarded()).ok();
+        headers.extend(forwarded.map(|value| (header::FORWARDED, value)));
+    }
+    if name == lake::NAME
+        && let Some(url) = lake::called_url(&head)
+        && lake::is_open_to_engines(console, &service).await?
+    {
+        headers.insert(CALLED_URL, url);
     }
 
     let read = console.parts.bodies.read(body).await;
     let (body, _room) = read.map_err(|(status, sentence)| Error::bad_request(status, sentence))?;
-    let passed = passed
-        .body(body)
-        .map_err(|error| failed(io::Error::other(error)))?;
-    send(endpoint, passed).await.map_err(failed)
+    let response = service.send(&head, path, headers, body).await?;
+    Ok(for_client(response, &["content-type"]))
 }
 
-/// Rejects unsupported methods, modifying requests without a JSON content type, and paths with a
-/// `..` segment.
-pub(super) fn validate_request(
-    method: &Method,
-    path: &str,
-    headers: &HeaderMap,
-) -> Result<(), Error> {
-    let media_type = headers
-        .get(header::CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok()?.split(';').next());
-    let is_json = media_type
-        .is_some_and(|media_type| media_type.trim().to_ascii_lowercase().ends_with("json"));
-    match *method {
-        Method::GET | Method::HEAD => {}
-        // A form of another site cannot send JSON.
-        Method::POST | Method::PUT | Method::PATCH | Method::DELETE if is_json => {}
-        Method::POST | Method::PUT | Method::PATCH | Method::DELETE => {
-            let message = "a request that changes something needs Content-Type: application/json";
-            return Err(Error::bad_request(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                message,
-            ));
-        }
-        _ => {
-            return Err(Error::bad_request(
-                StatusCode::METHOD_NOT_ALLOWED,
-                format!("no part takes {method}"),
-            ));
-        }
+/// Rejects unsupported methods, and paths with a `..` segment.
+pub(super) fn check_request(method: &Method, path: &str) -> Result<(), Error> {
+    if !["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].contains(&method.as_str()) {
+        return Err(Error::bad_request(
+            StatusCode::METHOD_NOT_ALLOWED,
+            format!("no part takes {method}"),
+        ));
     }
 
     // The URL of a part may have a path, beside which a proxy serves other things.
@@ -265,77 +233,120 @@ pub(super) fn validate_request(
         .split(['/', '\\'])
         .any(|segment| segment == "..")
     {
-        Err(Error::bad_request(
+        return Err(Error::bad_request(
             StatusCode::BAD_REQUEST,
             "a path may not have the segment ..",
-        ))
-    } else {
-        Ok(())
+        ));
     }
+    Ok(())
 }
 
-/// Appends the path `rest` to the endpoint's URL.
-fn url(endpoint: &Endpoint, rest: &str) -> String {
-    format!("{}/{rest}", endpoint.url.to_string().trim_end_matches('/'))
+/// Rejects a request whose content type is not JSON.
+pub(super) fn require_json(headers: &HeaderMap) -> Result<(), Error> {
+    let media_type = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok()?.split(';').next());
+    let is_json = media_type
+        .is_some_and(|media_type| media_type.trim().to_ascii_lowercase().ends_with("json"));
+    if !is_json {
+        return Err(Error::bad_request(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "this request needs Content-Type: application/json",
+        ));
+    }
+    Ok(())
 }
 
-/// Returns whether the service responds with 401 to a request without credentials.
-async fn asks_for_logins(endpoint: &Endpoint) -> io::Result<bool> {
-    let request = http::Request::get(url(endpoint, ""))
-        .body(Bytes::new())
-        .map_err(io::Error::other)?;
-    Ok(send(endpoint, request).await?.status() == StatusCode::UNAUTHORIZED)
-}
-
-/// Sends a request to a proxied service, and streams its response. Dropping the body closes the
-/// connection.
-async fn send(endpoint: &Endpoint, request: http::Request<Bytes>) -> io::Result<Response<Body>> {
-    let (tell_head, head) = oneshot::channel();
-    let (chunks, mut received) = mpsc::channel(1);
-    let tls = endpoint.tls.clone();
-    spawn(async move {
-        let mut tell_head = Some(tell_head);
-        let chunks = &chunks;
-        let untold = &mut tell_head;
-        let exchanged = exchange(request, tls.as_ref(), |response| async move {
-            let (head, body) = response.into_parts();
-            _ = untold.take().map(|tell| tell.send(Ok(head)));
-            let mut body = Body::new(body).into_data_stream();
-            while let Some(chunk) = body.next().await {
-                chunks
-                    .send(chunk)
-                    .await
-                    .map_err(|_| io::ErrorKind::BrokenPipe)?;
-            }
-            Ok(())
-        });
-        let ended = tokio::select! {
-            ended = exchanged => ended,
-            () = chunks.closed() => return,
-        };
-        if let (Some(tell), Err(error)) = (tell_head, ended) {
-            _ = tell.send(Err(error));
-        }
-    });
-
-    let head = timeout(ANSWER_TIMEOUT, head)
-        .await?
-        .map_err(io::Error::other)??;
-    let body = futures_util::stream::poll_fn(move |cx| received.poll_recv(cx));
-    let mut response = Response::new(Body::from_stream(body));
-    *response.status_mut() = head.status;
-
+/// Makes a service's response the node's, with only the `kept` headers.
+pub(super) fn for_client(mut response: Response<Body>, kept: &[&'static str]) -> Response<Body> {
+    let received = std::mem::take(response.headers_mut());
     let headers = response.headers_mut();
-    headers.extend(
-        head.headers
-            .get(header::CONTENT_TYPE)
-            .map(|value| (header::CONTENT_TYPE, value.clone())),
-    );
+    for name in kept {
+        if let Some(value) = received.get(*name) {
+            headers.insert(*name, value.clone());
+        }
+    }
 
     // The response has the console's origin: it must never run as a page.
     headers.insert(
         header::CONTENT_SECURITY_POLICY,
         HeaderValue::from_static("sandbox; default-src 'none'"),
     );
-    Ok(response)
+    response
+}
+
+impl Upstream<'_> {
+    /// Keeps a service without logins for administrators, since it would do anything for anybody,
+    /// as its own Kafka user.
+    pub(super) async fn check_access(&self, rights: &Rights) -> Result<(), Error> {
+        if rights.may_alter_cluster().await || self.asks_for_logins().await? {
+            return Ok(());
+        }
+        Err(Error::forbidden(format!(
+            "the part {} asks for no login, so {}Alter on the cluster",
+            self.name,
+            ottla_auth::NEEDS_PERMISSION
+        )))
+    }
+
+    /// Returns whether the service responds with 401 to a request without credentials.
+    pub(super) async fn asks_for_logins(&self) -> Result<bool, Error> {
+        let (head, ()) = http::Request::new(()).into_parts();
+        let response = self.send(&head, "", HeaderMap::new(), Bytes::new()).await?;
+        Ok(response.status() == StatusCode::UNAUTHORIZED)
+    }
+
+    /// Sends a request with the method and query of `original` to `path` below the service's URL,
+    /// and streams its response. Dropping the body closes the connection.
+    pub(super) async fn send(
+        &self,
+        original: &http::request::Parts,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Response<Body>, Error> {
+        let base = self.endpoint.url.to_string();
+        let mut url = format!("{}/{path}", base.trim_end_matches('/'));
+        if let Some(query) = original.uri.query() {
+            url = format!("{url}?{query}");
+        }
+
+        let mut request = http::Request::builder()
+            .method(&original.method)
+            .uri(url)
+            .body(Full::new(body).map_err(io::Error::other).boxed())
+            .map_err(|error| self.failure(&io::Error::other(error)))?;
+        *request.headers_mut() = headers;
+
+        let sent = Client::direct(self.endpoint.tls.clone()).request(request);
+        let (head, body) = timeout(ANSWER_TIMEOUT, sent)
+            .await
+            .map_err(|elapsed| self.failure(&elapsed.into()))?
+            .map_err(|error| self.failure(&io_error(&error)))?
+            .into_parts();
+        let mut response = Response::new(Body::new(body));
+        *response.status_mut() = head.status;
+        *response.headers_mut() = head.headers;
+        Ok(response)
+    }
+
+    fn failure(&self, error: &io::Error) -> Error {
+        let Self {
+            name,
+            command,
+            endpoint,
+        } = self;
+        match error.kind() {
+            io::ErrorKind::ConnectionRefused => Error::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "part_not_running",
+                format!("the part {name} does not run at {endpoint:?}: start it with `{command}`"),
+            ),
+            _ => Error::new(
+                StatusCode::BAD_GATEWAY,
+                "part_failed",
+                format!("the part {name} at {endpoint:?}: {error}"),
+            ),
+        }
+    }
 }

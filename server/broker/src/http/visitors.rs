@@ -51,6 +51,7 @@ pub struct Caller(pub IpAddr);
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionState {
     pub caller: Caller,
+    pub has_tls: bool,
     /// The user that the client's certificate names.
     pub certified: Option<User>,
     /// Notified when a request on the connection has authenticated.
@@ -106,6 +107,7 @@ impl Visitors {
             };
             let visit = ConnectionState {
                 caller: Caller(host),
+                has_tls,
                 certified,
                 logged_in: Arc::default(),
             };
