@@ -15,8 +15,9 @@ from pathlib import Path
 
 import boto3
 import requests
-from harness import DEPLOY, OTTLA, PATIENCE_S, Folder, folder, has, until
+from harness import DEPLOY, OTTLA, PATIENCE_S, Folder, folder, has, lacks, until
 from kazoo.client import KazooClient
+from open_ports import use_all_services
 
 TOFU = Path(os.environ["OTTLA_TOFU"])
 MOCK = "http://127.0.0.1:5000"
@@ -46,6 +47,7 @@ terraform {
   }
 }
 """
+CLIENT = "203.0.113.7"
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 assert [name for _, name in socket.if_nameindex() if name.startswith(("eth", "en", "wl"))] == [], (
     "use unshare --net"
@@ -114,7 +116,7 @@ class Ec2(unittest.TestCase):
         (place.path / "provider.tf").write_text(PROVIDER)
         (place.path / "mock_override.tf").write_text(OVERRIDE)
         (place.path / "terraform.tfvars").write_text(
-            'binary_url = "file:///srv/ottla"\nclients = ["203.0.113.7/32"]\n'
+            f'binary_url = "file:///srv/ottla"\nclients = ["{CLIENT}/32"]\n'
         )
         # The parameter's first value, as in main.tf.
         (place.path / "parameter").write_text("none")
@@ -144,6 +146,20 @@ class Ec2(unittest.TestCase):
         has(self.tofu("plan", "-destroy", code=1), "prevent_destroy")
         self.use_everything(self.boot(OTTLA, "-replace=aws_instance.ottla"))
 
+    def test_everything_works_through_the_open_ports(self) -> None:
+        self.use(None)
+        machine = self.boot(OTTLA, f'-var=console_clients=["{CLIENT}/32"]')
+        client = self.network(CLIENT)
+        self.apply_security_group()
+        self.save(machine, "client_properties", "client.properties")
+        self.save(machine, "ca_certificate", "ca.pem")
+        self.place.run(*client, "curl", "--max-time", "1", f"https://{self.host}:2181", code=28)
+        use_all_services(self.place, "/var/lib/ottla/files", *client)
+
+        # The machine reaches itself at its public address.
+        own = ["--command-config", f"{machine.data}/client.properties"]
+        has(self.place.run(OTTLA, "tail", "menu", *own), "커피")
+
     def test_the_last_release_is_upgraded_with_its_state_and_its_disk(self) -> None:
         self.use(os.environ["OTTLA_RELEASE"])
         machine = self.boot(os.environ["OTTLA_RELEASED"])
@@ -165,11 +181,8 @@ class Ec2(unittest.TestCase):
         (self.place.path / "further_override.tf").write_text(further)
         machine = self.boot(OTTLA, "-var=nodes=2")
         self.assertEqual(self.deleted("-var=nodes=3"), set())
-        pid = self.place.start("unshare", "--net", "sleep", "infinity").pid
-        until("it has a network", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
-        network, host = ["nsenter", "--net", f"--target={pid}"], self.values["aws_eip.further"]["public_ip"]
-        run("sh", "-ec", f"ip link add v1 up type veth peer v2 netns {pid}; ip route add {host} dev v1")
-        run(*network, "sh", "-ec", f"ip l set lo up; ip l set v2 up; ip a add {host} peer {self.host} dev v2")
+        host = self.values["aws_eip.further"]["public_ip"]
+        network = self.network(host)
         Machine(self.place, self.disk("2"), self.values["aws_instance.further"]["user_data"], OTTLA, *network)
         login = [f"--bootstrap-server={host}:9092", f"--command-config={machine.data}/client.properties"]
         has(run(OTTLA, "status", "--wait", *login), f"{host}:9092")
@@ -186,6 +199,32 @@ class Ec2(unittest.TestCase):
         has(settings, "default.replication.factor=3\n", "min.insync.replicas=2\n")
         has(self.values["aws_instance.further"]["user_data"], "replicas='3'")
         self.assertEqual(self.deleted("-var=nodes=4"), set())
+
+    def network(self, host: str) -> list[str]:
+        """Links another machine to the first. Returns the words that run a command on it."""
+        pid = self.place.start("unshare", "--net", "sleep", "infinity").pid
+        until("it has a network", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
+        run, there, link = self.place.run, ["nsenter", "--net", f"--target={pid}"], f"v{pid}"
+        run("sh", "-ec", f"ip l add {link} up type veth peer v2 netns {pid}; ip route add {host} dev {link}")
+        run(*there, "sh", "-ec", f"ip l set lo up; ip l set v2 up; ip a add {host} peer {self.host} dev v2")
+        return there
+
+    def apply_security_group(self) -> None:
+        """Drops each new connection to the public address that no rule of the group allows."""
+        rules = [
+            f"ip saddr {block} tcp dport {rule['to_port']} accept"
+            for rule in self.values["aws_security_group.ottla"]["ingress"]
+            for block in rule["cidr_blocks"]
+        ]
+        rules.append(f"ip daddr {self.host} tcp flags == syn drop")
+        chain = "\n".join(["type filter hook input priority 0;", *rules])
+        self.place.run("nft", f"table ip ec2 {{\nchain ingress {{\n{chain}\n}}\n}}")
+        self.addCleanup(self.place.run, "nft", "delete table ip ec2")
+
+    def save(self, machine: Machine, output: str, file: str) -> None:
+        """Runs the command in one of Terraform's outputs, which reads the serial console."""
+        aws = f"aws() {{ cat {machine.root}/dev/console; }}"
+        self.place.run("sh", "-c", f"{aws}; {self.outputs[output]} > {file}")
 
     def publish_image(self) -> None:
         self.ssm.put_parameter(
@@ -218,9 +257,11 @@ class Ec2(unittest.TestCase):
         self.outputs = {name: it["value"] for name, it in state["outputs"].items()}
         made = [(f"{it['type']}.{it['name']}", one) for it in state["resources"] for one in it["instances"]]
         self.values = values = {name: one["attributes"] for name, one in made}
-        ports = {rule["to_port"] for rule in values["aws_security_group.ottla"]["ingress"]}
-        self.assertEqual(ports, {9092, 9093} if "aws_eip.further" in values else {9092})
         self.host = values["aws_eip.ottla"]["public_ip"]
+        rules = values["aws_security_group.ottla"]["ingress"]
+        opened = {rule["to_port"] for rule in rules if f"{CLIENT}/32" in rule["cidr_blocks"]}
+        self.assertEqual(opened, {9092, 8443} if "console_clients" in str(options) else {9092})
+        self.assertEqual(9093 in {rule["to_port"] for rule in rules}, "aws_eip.further" in values)
         self.place.run("ip", "address", "replace", self.host, "dev", "lo")
         return Machine(self.place, self.device, values["aws_instance.ottla"]["user_data"], binary)
 
@@ -237,11 +278,8 @@ class Ec2(unittest.TestCase):
     def use_everything(self, machine: Machine) -> list[str]:
         """Gives the znodes below the root."""
         run, authority = self.place.run, str(machine.data / "certs/ca.pem")
-        run(
-            "sh",
-            "-c",
-            f"aws() {{ cat {machine.root}/dev/console; }}; {self.outputs['client_properties']} > client",
-        )
+        self.save(machine, "client_properties", "client")
+        lacks((self.place.path / "client").read_text(), ":8443")
         run(
             "chroot",
             "--userspec=kafka",

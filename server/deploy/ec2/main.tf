@@ -28,7 +28,7 @@ variable "clients" {
 }
 
 variable "console_clients" {
-  description = "The CIDR blocks that may reach the console, the metrics and the parts' APIs, on port 8443."
+  description = "The CIDR blocks that may reach the console, the metrics, the services' APIs and the lake's tables, on port 8443."
   type        = list(string)
   default     = []
 }
@@ -74,13 +74,17 @@ data "aws_ssm_parameter" "debian" {
 
 locals {
   ports = {
-    kafka      = { number = 9092, clients = concat(var.clients, local.peers) }
-    controller = { number = 9093, clients = local.peers }
-    console    = { number = 8443, clients = var.console_clients }
+    kafka      = { number = 9092, clients = concat(var.clients, local.machines) }
+    controller = { number = 9093, clients = local.further > 0 ? local.machines : [] }
+    console    = { number = 8443, clients = concat(var.console_clients, local.machines) }
     zookeeper  = { number = 2181, clients = var.zookeeper_clients }
     ssh        = { number = 22, clients = var.ssh_clients }
   }
   address = aws_eip.ottla.public_ip
+  # A machine's connection to its own public address passes the security group too.
+  machines = formatlist("%s/32", local.addresses)
+  # A command that is told of the registry refuses to work without it.
+  closed_urls = length(var.console_clients) > 0 ? "" : "/:8443/d; "
   # Versions 5 and 6 of the provider have different names for the region.
   region         = split(":", data.aws_ssm_parameter.debian.arn)[3]
   serial_console = "aws ec2 get-console-output --region ${local.region} --latest --output text --instance-id ${aws_instance.ottla.id}"
@@ -185,7 +189,12 @@ output "console" {
 
 output "client_properties" {
   description = "A command that prints the file of the user admin, once the machine has started."
-  value       = "${local.serial_console} | tr -d '\\r' | sed -n 's/.*client.properties| //p'"
+  value       = "${local.serial_console} | tr -d '\\r' | sed -n '${local.closed_urls}s/.*client.properties| //p'"
+}
+
+output "ca_certificate" {
+  description = "A command that prints the authority's certificate, for browsers and other clients of port 8443."
+  value       = "${local.serial_console} | tr -d '\\r' | sed -n 's/.*client.properties| ssl.truststore.certificates=//p' | tail -n 1 | awk '{ gsub(/\\\\n/, \"\\n\"); print }'"
 }
 
 output "credentials" {
@@ -213,7 +222,6 @@ locals {
   further   = var.nodes - 1
   shared    = min(local.further, 1)
   addresses = concat([aws_eip.ottla.public_ip], aws_eip.further[*].public_ip)
-  peers     = local.further > 0 ? formatlist("%s/32", local.addresses) : []
   join      = join(",", formatlist("%s:9092", slice(local.addresses, 0, local.shared + 1)))
   secret    = join("", aws_ssm_parameter.authority[*].arn)
 }

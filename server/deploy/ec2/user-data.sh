@@ -138,8 +138,18 @@ ottla.https.listeners=0.0.0.0:8443
 ottla.zookeeper.secure.listeners=0.0.0.0:2181
 PROPERTIES
 
+# The services run on the first node, and clients reach them through its port 8443.
+first=$host
+[ "$id" = 1 ] || first=$(cut -d: -f1 <<< "$join")
 cat > "$data/client.properties" <<PROPERTIES
 bootstrap.servers=$host:9092
+ottla.console.url=https://$first:8443
+schema.registry.url=https://$first:8443/console/api/registry
+ottla.connect.url=https://$first:8443/console/api/connect
+ottla.sql.url=https://$first:8443/console/api/sql
+ottla.lake.url=https://$first:8443/console/api/lake
+basic.auth.credentials.source=USER_INFO
+basic.auth.user.info=admin:$(cat "$certs/admin.password")
 $(grep -v '^ssl.truststore.location' "$certs/admin.properties")
 ssl.truststore.certificates=$(awk '{ printf "%s\\n", $0 }' "$certs/ca.pem")
 PROPERTIES
