@@ -439,7 +439,7 @@ impl Pipeline {
         topics: &[String],
     ) -> Result<Vec<(SourceTable, CopyStatus)>, String> {
         let mut awaited = None;
-        let mut signalled = Instant::now();
+        let mut signalled: Option<Instant> = None;
         let mut healthy = Instant::now();
         let prefix = format!("capture.{}.", self.name);
         let mut caught_up = None;
@@ -449,10 +449,15 @@ impl Pipeline {
         };
 
         loop {
-            if source.has_slot()? && (awaited.is_none() || signalled.elapsed() > SIGNAL_INTERVAL) {
+            // A signal reaches the connector only through a slot that is older than it.
+            let has_slot = source.has_valid_slot()?;
+            let is_due = signalled.is_none_or(|time| time.elapsed() > SIGNAL_INTERVAL);
+            if !has_slot {
+                signalled = None;
+            } else if is_due {
                 let lsn = source.signal(if awaited.is_none() { topics } else { &[] })?;
                 awaited = awaited.or(Some(lsn));
-                signalled = Instant::now();
+                signalled = Some(Instant::now());
             }
 
             sleep(POLL_INTERVAL);
@@ -511,7 +516,7 @@ impl Pipeline {
             let count = captured().count();
             let rows = captured().map(|(_, copy)| copy.rows).sum::<u64>();
             display.progress(&match behind.first() {
-                Some((next, _)) if awaited.is_some() => format!(
+                Some((next, _)) if has_slot => format!(
                     "{} of {count} tables, {rows} rows; waiting for {}",
                     count - behind.len(),
                     next.name

@@ -178,6 +178,11 @@ fn print_plan(
 
     if !source.has_slot()? {
         steps.push(format!("Create the replication slot {}.", pipeline.slot()));
+    } else if !source.has_valid_slot()? {
+        steps.push(format!(
+            "Replace the slot {}, which PostgreSQL has invalidated, and copy all tables again.",
+            pipeline.slot()
+        ));
     }
     if steps.is_empty() {
         return Ok(());

@@ -33,15 +33,16 @@ pub fn capture(given: &Given) -> Outcome {
     run(
         unittest(
             "env",
-            "capture capture_source capture_migrations capture_generated current_rows",
+            "capture capture_source capture_security capture_migrations capture_generated current_rows",
         )?,
         given.limit,
     )
 }
 
-/// Ten minutes of migrations, after which DuckDB reads the lake, and an upgrade from the last
-/// release.
+/// Slots that expire, ten minutes of migrations, after which DuckDB reads the lake, and an upgrade
+/// from the last release.
 pub fn capture_deep(given: &Given) -> Outcome {
+    capture_expiry(given)?;
     tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
     let launcher = format!("env OTTLA_TEST_SEED={} OTTLA_TEST_SECONDS=600", given.seed);
     let mut test = unittest(&launcher, "capture_generated current_rows capture_upgrade")?;
@@ -50,6 +51,27 @@ pub fn capture_deep(given: &Given) -> Outcome {
         "OTTLA_RELEASED",
         released::binary(released::LATEST_RELEASE, tools::INSTALL_MAX)?,
     );
+    run(test, given.limit)
+}
+
+/// Only PostgreSQL 18 lets idle slots expire, and Debian's is older.
+fn capture_expiry(given: &Given) -> Outcome {
+    if !system::succeeds("command -v micromamba && unshare --user true") {
+        phase::skip(
+            "capture",
+            "PostgreSQL 18 needs micromamba and user namespaces",
+        );
+        return Ok(());
+    }
+
+    let mut path = from_conda("postgresql-18", "postgresql=18")?
+        .join("bin")
+        .into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    // PostgreSQL refuses to run as root, and no other user may be able to read `.tools`.
+    let mut test = unittest("unshare --map-user=1000 --map-group=1000", "capture_expiry")?;
+    test.env("PATH", path);
     run(test, given.limit)
 }
 

@@ -12,6 +12,11 @@ use crate::postgres::{Connection, unexpected_response};
 
 /// The subject of the warning that the slot has lost changes.
 pub(super) const LOSS_WARNING: &str = "slot";
+/// The condition that the row `slot` of `pg_replication_slots` is invalidated. Only the removal of
+/// its WAL clears `restart_lsn`; an idle timeout or a standby's conflict does not. `wal_status` is
+/// read through JSON, since PostgreSQL has that column only from version 13 on.
+pub(super) const IS_LOST: &str =
+    "(restart_lsn IS NULL OR to_jsonb(slot) ->> 'wal_status' IS NOT DISTINCT FROM 'lost')";
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(5);
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -65,19 +70,21 @@ pub(super) fn check_server(connection: &mut Connection, settings: &Settings) -> 
         .map_err(|error| error.with_key("database.user"))
 }
 
-/// The positions of a PostgreSQL replication slot: its restart LSN and its confirmed flush LSN.
+/// The state of a PostgreSQL replication slot.
 pub(super) struct Slot {
-    /// The server has the log from here on; `None` if it has given the slot up.
-    pub(super) kept_from: Option<u64>,
+    /// The server has invalidated the slot, which can only be dropped now.
+    pub(super) is_lost: bool,
     pub(super) confirmed: u64,
 }
 
 /// Looks up the configured replication slot; `None` if it does not exist.
 pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<Option<Slot>> {
     let name = settings.config.string("slot.name");
-    let sql = "SELECT plugin, database, restart_lsn, confirmed_flush_lsn FROM pg_replication_slots \
-               WHERE slot_name = $1";
-    let Some([plugin, database, restart, confirmed]) = connection.rows(sql, &[name])?.pop() else {
+    let sql = format!(
+        "SELECT plugin, database, {IS_LOST}, confirmed_flush_lsn FROM pg_replication_slots slot \
+         WHERE slot_name = $1"
+    );
+    let Some([plugin, database, is_lost, confirmed]) = connection.rows(&sql, &[name])?.pop() else {
         return Ok(None);
     };
     if plugin != "pgoutput" || database != settings.server.database {
@@ -92,7 +99,7 @@ pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<O
     let confirmed = parse_lsn(&confirmed)
         .ok_or_else(|| Error::retriable(format!("The slot {name} is being created.")))?;
     Ok(Some(Slot {
-        kept_from: parse_lsn(&restart),
+        is_lost: is_lost == "t",
         confirmed,
     }))
 }

@@ -262,7 +262,7 @@ impl CaptureTask {
         let end = catalogue::log_end(sql)?;
         let confirmed = found
             .as_ref()
-            .filter(|slot| slot.kept_from.is_some() && slot.confirmed <= end)
+            .filter(|slot| !slot.is_lost && slot.confirmed <= end)
             .map(|slot| slot.confirmed);
 
         // Debezium confirms single events, and its driver may confirm more than any offset has.
@@ -644,11 +644,18 @@ impl Drop for CaptureTask {
 }
 
 /// Reports to the worker by how many bytes the replication slot's confirmed LSN is behind the end
-/// of the write-ahead log.
+/// of the write-ahead log. An invalidated slot keeps no log, and gets a warning instead.
 fn measure_lag(sql: &mut Connection, settings: &Settings) -> Result<()> {
     let slot = slot::find(sql, settings)?;
     let end = catalogue::log_end(sql)?;
-    settings.context.notices().slot_lag_bytes = slot.map(|slot| end.saturating_sub(slot.confirmed));
+    if slot.as_ref().is_some_and(|slot| slot.is_lost) {
+        let name = settings.config.string("slot.name");
+        let text = format!("PostgreSQL has invalidated the slot {name}, so its changes are lost.");
+        settings.context.warn(slot::LOSS_WARNING, text);
+    }
+
+    let kept = slot.filter(|slot| !slot.is_lost);
+    settings.context.notices().slot_lag_bytes = kept.map(|slot| end.saturating_sub(slot.confirmed));
     Ok(())
 }
 

@@ -210,6 +210,19 @@ impl Source {
         Ok(!found.map_err(error_message)?.is_empty())
     }
 
+    /// Tells whether the connector's replication slot exists, and PostgreSQL has not invalidated it.
+    pub fn has_valid_slot(&mut self) -> Result<bool> {
+        let sql = format!(
+            "SELECT FROM pg_replication_slots slot \
+             WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL AND NOT {}",
+            slot::IS_LOST
+        );
+        let found = self
+            .connection
+            .rows::<0>(&sql, &[self.settings.config.string("slot.name")]);
+        Ok(!found.map_err(error_message)?.is_empty())
+    }
+
     /// Checks whether the PostgreSQL database's settings, privileges and publication are ready for
     /// change data capture. Returns advice and the SQL statements that have yet to be run. Changes
     /// nothing.
