@@ -43,7 +43,7 @@ pub struct Certificate {
     pub key: Result<PublicKey, String>,
     /// The part that the issuer has signed.
     signed: Vec<u8>,
-    algorithm: Result<Algorithm, String>,
+    pub algorithm: Result<Algorithm, String>,
     signature: Vec<u8>,
     is_version_1: bool,
     not_before: Time,

@@ -34,7 +34,7 @@ use rustls::{
 };
 use tokio::net::TcpStream;
 
-pub use self::any_server::trust_any_server;
+pub use self::any_server::{server_end_point, trust_any_server};
 use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;

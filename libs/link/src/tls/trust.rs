@@ -148,7 +148,7 @@ pub fn in_words(error: &Error) -> String {
 
 /// Converts the reason for rejecting a peer's certificate to a rustls error. Also saves its
 /// message, to be reported as the cause of the failed handshake.
-fn refuse(Refusal { error, sentence }: Refusal) -> Error {
+pub fn refuse(Refusal { error, sentence }: Refusal) -> Error {
     _ = CAUSE.try_with(|cause| cause.set(Some(sentence)));
     error.into()
 }
@@ -159,7 +159,7 @@ fn parse(bytes: &[u8]) -> Result<Certificate, Refusal> {
 }
 
 /// Verifies the handshake's signature, which proves that the peer has its certificate's key.
-fn check_handshake(
+pub fn check_handshake(
     text: &[u8],
     certificate: &[u8],
     signed: &DigitallySignedStruct,
