@@ -27,6 +27,7 @@ USAGE: ottla capture SOURCE --name NAME [--to TARGET] [OPTION]...
 Keeps each table of a PostgreSQL database as NAME.TABLE in the lake of a running
 `ottla up`, through migrations. SOURCE and TARGET are written as
 postgres://USER@HOST:PORT/DATABASE. A password may come from PGPASSWORD.
+PGSSLMODE, PGSSLROOTCERT and PGCHANNELBINDING count as they do for psql.
 
   --to TARGET              Keeps the tables in a second database instead.
   --tables PATTERNS        Captures only these SCHEMA.TABLE, by regular

@@ -116,7 +116,7 @@ pub const GATE: &[Phase] = &[
         "capture",
         240,
         "ottla capture keeps a database exact",
-        &[POSTGRES, PYTHON],
+        &[OPENSSL, POSTGRES, PYTHON],
         operations::capture,
     ),
     in_python(

@@ -1,10 +1,16 @@
 //! A database server's address, login and errors, and patterns for the names of tables.
 
+mod parameters;
+mod security;
+
 use std::time::Duration;
 use std::{fmt, io};
 
 use ottla_connect_api::{Error, ErrorKind};
 use ottla_pattern::JavaPattern;
+
+pub(crate) use self::parameters::{Parameters, Refusal};
+pub(crate) use self::security::{AuthMethod, ChannelBinding, FILES, Security, Tls, TlsMode};
 
 /// The default time limit for connecting and logging in.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,45 +32,8 @@ pub(crate) struct Server {
     pub(crate) database: String,
     pub(crate) user: String,
     pub(crate) password: String,
-    pub(crate) tls: Tls,
+    pub(crate) security: Security,
     pub(crate) connect_timeout: Duration,
-}
-
-/// The TLS settings of a database connection. Its files are those of `sslrootcert`, `sslcert` and
-/// `sslkey` in PostgreSQL's URLs.
-#[derive(Clone, Default)]
-pub(crate) struct Tls {
-    pub(crate) mode: TlsMode,
-    pub(crate) root_certificate: Option<String>,
-    pub(crate) certificate: Option<String>,
-    pub(crate) key: Option<String>,
-    pub(crate) key_password: Option<String>,
-}
-
-/// The use of TLS on a database connection, and how strictly the server is verified, as in
-/// PostgreSQL's `sslmode`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum TlsMode {
-    Disable,
-    #[default]
-    Prefer,
-    Require,
-    VerifyCa,
-    VerifyFull,
-}
-
-impl TlsMode {
-    /// Parses a mode as the drivers of PostgreSQL, MySQL and MariaDB name it.
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Some(match name.to_ascii_lowercase().replace('_', "-").as_str() {
-            "disable" | "disabled" | "false" => Self::Disable,
-            "allow" | "prefer" | "preferred" => Self::Prefer,
-            "require" | "required" | "trust" => Self::Require,
-            "verify-ca" => Self::VerifyCa,
-            "verify-full" | "verify-identity" | "true" => Self::VerifyFull,
-            _ => return None,
-        })
-    }
 }
 
 impl Server {

@@ -3,6 +3,8 @@
 //! `tokio-postgres` has no replication, and gives values only in binary. Here all values are
 //! text, so a query and a replication stream give a value of any type in the same form.
 
+mod authentication;
+pub(crate) mod environment;
 mod equality;
 mod login;
 mod search_path;

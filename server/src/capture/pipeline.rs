@@ -140,7 +140,8 @@ impl Pipeline {
 
     /// Sets how a capture connects to its source and target databases. Fails if that would point an
     /// existing capture at another database. `None` keeps the stored settings, except that the
-    /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords.
+    /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords,
+    /// and that the demands of `PGSSLMODE` and its like are added.
     pub(super) fn apply_connection_settings(
         &mut self,
         source: Option<Keys>,
@@ -154,6 +155,13 @@ impl Pipeline {
                 "the capture {} has another source or target: choose another name",
                 self.name
             ));
+        }
+
+        if let (Some(stored), None) = (&mut self.source, &source) {
+            Source::obey_environment(stored)?;
+        }
+        if let (Some(stored), None) = (&mut self.target, &target) {
+            Target::obey_environment(stored)?;
         }
 
         let new = [self.initial_source_config(), self.new_sink()];
@@ -625,7 +633,7 @@ impl Pipeline {
 
 /// Says where the password comes from, if the database's error is about one.
 fn with_password_advice(why: String) -> String {
-    if why.contains("password") {
+    if why.contains("password") && why.contains("SQLSTATE") {
         format!("{why}; the password is that in the URL, or else PGPASSWORD")
     } else {
         why

@@ -3,7 +3,7 @@
 use ottla_connectors::exact_copies::Source;
 use ottla_connectors::internal::{drop_slot, has_own_slot, undo_changes};
 
-use super::pipeline::{Keys, Pipeline};
+use super::pipeline::Pipeline;
 use super::print_line;
 
 /// Ends a capture, and undoes its changes to the source. The connectors go first, since a running
@@ -14,10 +14,11 @@ pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
     let Some(keys) = &pipeline.source else {
         return Err(pipeline.not_found_message());
     };
-    let again = format!(
-        "`ottla capture {} --name {name} --remove`",
-        source_url(keys)
-    );
+    let mut url = Source::url(keys)?;
+    if url.contains('?') {
+        url = format!("'{url}'");
+    }
+    let again = format!("`ottla capture {url} --name {name} --remove`");
     if pipeline.node_failure.is_none() && !pipeline.is_foreign {
         pipeline.delete()?;
     }
@@ -86,14 +87,4 @@ pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
         print_line("If it runs again, repeat this command to delete the capture's connectors.");
     }
     Ok(())
-}
-
-/// Builds the source database's `postgres://` URL, without the password, from the connector's
-/// `database.*` settings.
-fn source_url(keys: &Keys) -> String {
-    let [user, host, port, database] = ["user", "hostname", "port", "dbname"].map(|name| {
-        keys.get(&format!("database.{name}"))
-            .map_or("", String::as_str)
-    });
-    format!("postgres://{user}@{host}:{port}/{database}")
 }

@@ -131,7 +131,7 @@ fn character_validator(
 }
 
 /// Defines the `database.*` settings.
-fn connection_keys() -> [ConfigKey; 12] {
+fn connection_keys() -> [ConfigKey; 14] {
     let modes = [
         "prefer",
         "disable",
@@ -159,6 +159,17 @@ fn connection_keys() -> [ConfigKey; 12] {
         text("database.sslcert", "A file with the client's certificate.").path(),
         text("database.sslkey", "A file with the client's key: PEM, DER or PKCS #12.").path(),
         ConfigKey::password("database.sslpassword").optional().doc("The password of that key."),
+        choice(
+            "database.channelBinding",
+            &["prefer", "disable", "require"],
+            "Whether the login also proves that no other server stands between (SCRAM-SHA-256-PLUS).",
+        )
+        .low(),
+        text(
+            "database.requireAuth",
+            "The methods by which the server may ask for the password, such as scram-sha-256.",
+        )
+        .low(),
         text(
             "database.initial.statements",
             "SQL for the start of each connection that is not for replication.",

@@ -25,6 +25,7 @@ mod notes;
 mod publishing;
 mod references;
 pub(crate) mod removal;
+mod security;
 pub(crate) mod setup;
 mod shape;
 mod table;

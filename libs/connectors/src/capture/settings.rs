@@ -4,7 +4,7 @@ use ottla_connect_api::{Config, Context, Error, Result};
 
 use super::definition::{UNICODE_TOPICS, translate_legacy_keys};
 use super::exact;
-use crate::database::{CONNECT_TIMEOUT, Patterns, Server, Tls, TlsMode};
+use crate::database::{CONNECT_TIMEOUT, FILES, Parameters, Patterns, Security, Server};
 
 /// The beginnings of the keys that would make a copy differ from its table.
 const NOT_EXACT: [&str; 15] = [
@@ -94,7 +94,6 @@ impl Settings {
             ));
         }
 
-        let text = |key| config.optional(key).map(str::to_owned);
         let server = Server {
             hosts: vec![(
                 config.string("database.hostname").to_owned(),
@@ -103,13 +102,7 @@ impl Settings {
             database: config.string("database.dbname").to_owned(),
             user: config.string("database.user").to_owned(),
             password: config.string("database.password").to_owned(),
-            tls: Tls {
-                mode: TlsMode::from_name(config.string("database.sslmode")).unwrap_or_default(),
-                root_certificate: text("database.sslrootcert"),
-                certificate: text("database.sslcert"),
-                key: text("database.sslkey"),
-                key_password: text("database.sslpassword"),
-            },
+            security: parse_security(config)?,
             connect_timeout: CONNECT_TIMEOUT,
         };
 
@@ -216,6 +209,33 @@ impl Settings {
     pub(super) fn field_name(&self, name: &str) -> String {
         adjust_name(name, self.config.string("field.name.adjustment.mode"), "")
     }
+}
+
+/// Reads the demands on the connection from the keys below `database.`, which Debezium passes on to
+/// its driver.
+pub(super) fn parse_security(config: &Config) -> Result<Security> {
+    let given = config.below("database.");
+    let mut parameters = Parameters::default();
+    for (name, value) in &given {
+        parameters.add_default(name, value.trim());
+    }
+
+    // A worker checks only the files of declared keys, so no other spelling may name one.
+    for name in FILES {
+        parameters.remove(name);
+    }
+    for name in ["sslrootcert", "sslcert", "sslkey"] {
+        if let Some(path) = config.optional(&format!("database.{name}")) {
+            parameters.add_default(name, path);
+        }
+    }
+
+    Security::of_postgres(&parameters).map_err(|refusal| {
+        let mut names = given.keys().map(String::as_str);
+        let written = names.find(|name| name.eq_ignore_ascii_case(refusal.parameter));
+        let key = format!("database.{}", written.unwrap_or(refusal.parameter));
+        Error::setting(key, refusal)
+    })
 }
 
 /// Parses the list of regular expressions in the setting `key`.

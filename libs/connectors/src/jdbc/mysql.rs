@@ -53,7 +53,7 @@ impl MySql {
         let connection = server.connect(|host, port| {
             let connecting = log_in(
                 options.clone().ip_or_hostname(host).tcp_port(port),
-                &server.tls,
+                &server.security.tls,
             );
             let timed = async { tokio::time::timeout(server.connect_timeout, connecting).await };
             let late =
@@ -100,7 +100,7 @@ async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
     match Conn::new(
         options
             .clone()
-            .ssl_opts((tls.mode != TlsMode::Disable).then_some(encrypted)),
+            .ssl_opts((tls.mode != TlsMode::Disable).then(|| encrypted.clone())),
     )
     .await
     {
@@ -108,8 +108,28 @@ async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
             mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
             | mysql_async::Error::Io(_),
         ) if tls.mode == TlsMode::Prefer => Conn::new(options).await,
+        // `mysql_async` skips the host's check only if the error's text has this word, which rustls
+        // no longer prints, although it does print the host. The real host is tried first, since a
+        // proxy may route by it.
+        Err(error) if tls.mode == TlsMode::VerifyCa && is_for_other_host(&error) => {
+            let renamed = encrypted.with_danger_tls_hostname_override(Some("NotValidForName"));
+            Conn::new(options.ssl_opts(renamed)).await
+        }
         other => other,
     }
+}
+
+/// Tells whether the server's certificate is trusted, but does not name the host.
+fn is_for_other_host(error: &mysql_async::Error) -> bool {
+    let mysql_async::Error::Io(mysql_async::IoError::Io(error)) = error else {
+        return false;
+    };
+    matches!(
+        error.get_ref().and_then(|cause| cause.downcast_ref()),
+        Some(rustls::Error::InvalidCertificate(
+            rustls::CertificateError::NotValidForNameContext { .. }
+        ))
+    )
 }
 
 impl Driver for MySql {

@@ -8,37 +8,19 @@ use std::time::Duration;
 use ottla_connect_api::{Error, Properties, Result};
 
 use super::Dialect;
-use crate::database::{CONNECT_TIMEOUT, Server, Tls, TlsMode};
+use crate::database::{CONNECT_TIMEOUT, FILES, Parameters, Refusal, Security, Server};
+use crate::postgres::environment;
 
-pub(super) const URL: &str = "connection.url";
+pub(crate) const URL: &str = "connection.url";
 pub(super) const PASSWORD: &str = "connection.password";
 
-/// Parameters that are not built, and their harmless values.
+/// Parameters that would change what is written, and their harmless values.
 const NOT_BUILT: &[(&str, &[&str])] = &[
-    ("authenticationPluginClassName", &[]),
-    ("channelBinding", &["disable", "prefer"]),
-    ("clientCertificateKeyStoreUrl", &[]),
     ("createDatabaseIfNotExist", &["false"]),
-    ("credentialType", &[]),
     ("forceConnectionTimeZoneToSession", &["false"]),
-    ("gssEncMode", &["disable", "allow", "prefer"]),
-    ("keyStore", &[]),
-    ("localSocket", &[]),
     ("readOnly", &["false"]),
-    ("socketFactory", &[]),
-    (
-        "sslfactory",
-        &[NON_VALIDATING, "org.postgresql.ssl.LibPQFactory"],
-    ),
-    ("sslhostnameverifier", &[]),
-    ("sslNegotiation", &["postgres"]),
     ("targetServerType", &["any", "primary", "master"]),
-    ("trustCertificateKeyStoreUrl", &[]),
-    ("trustStore", &[]),
 ];
-const NON_VALIDATING: &str = "org.postgresql.ssl.NonValidatingFactory";
-/// A worker checks the files that `connection.url` names, so no other key may name one.
-const FILES: [&str; 4] = ["sslrootcert", "serverSslCert", "sslcert", "sslkey"];
 
 /// A parsed JDBC URL, of either a database server or an SQLite file.
 #[derive(Clone)]
@@ -62,72 +44,42 @@ pub(super) struct FileUrl {
     pub(super) parameters: Parameters,
 }
 
-/// A URL's parameters. Names match in any case, and the first occurrence counts.
-#[derive(Clone)]
-pub(super) struct Parameters(Vec<(String, String)>);
-
-impl Parameters {
-    /// Returns the value of the JDBC URL's parameter `name`, ignoring the name's case.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
-        let found = self
-            .0
-            .iter()
-            .find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
-    }
-
-    /// Returns whether the parameter has this value, ignoring ASCII case.
-    pub(super) fn is(&self, name: &str, value: &str) -> bool {
-        self.get(name)
-            .is_some_and(|given| given.eq_ignore_ascii_case(value))
-    }
-}
-
 impl Url {
     /// Parses a JDBC URL for PostgreSQL, MySQL, MariaDB or SQLite. `properties` holds the settings
     /// below `connection.`, which count as further parameters.
     pub(super) fn parse(text: &str, properties: &Properties) -> Result<Self> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
-        let mut parameters = Parameters(
-            ::url::form_urlencoded::parse(query.as_bytes())
-                .into_owned()
-                .collect(),
-        );
-
+        let mut parameters = Parameters::from_query(query);
         for (name, value) in properties {
+            // A worker checks the files that `connection.url` names, so no other key may name one.
             if FILES.iter().any(|file| file.eq_ignore_ascii_case(name)) {
                 return Err(Error::setting(
                     format!("connection.{name}"),
                     "Name the file in connection.url.",
                 ));
             }
-            parameters.0.push((name.clone(), value.clone()));
+            parameters.add_default(name, value);
         }
-
-        for (name, harmless) in NOT_BUILT {
-            if parameters.get(name).is_some()
-                && !harmless.iter().any(|value| parameters.is(name, value))
-            {
-                let advice = if name.contains("Store") {
-                    " It reads PEM files: sslrootcert, sslcert and sslkey."
-                } else {
-                    ""
-                };
-                return Err(invalid_url_error(format!(
-                    "Ottla's built-in connector does not support the parameter {name}.{advice}"
-                )));
-            }
-        }
+        parameters.refuse(NOT_BUILT).map_err(invalid_url_error)?;
 
         match address
             .strip_prefix("jdbc:")
             .and_then(|address| address.split_once(':'))
         {
-            Some(("postgresql", address)) => {
-                ServerUrl::parse(Dialect::Postgres, address, parameters).map(Self::Postgres)
+            Some(("postgresql", address)) => ServerUrl::parse(
+                Dialect::Postgres,
+                address,
+                parameters,
+                Security::of_postgres,
+            )
+            .map(Self::Postgres),
+            Some(("mysql", address)) => {
+                ServerUrl::parse(Dialect::MySql, address, parameters, Security::of_mysql)
+                    .map(Self::MySql)
             }
-            Some(("mysql" | "mariadb", address)) => {
-                ServerUrl::parse(Dialect::MySql, address, parameters).map(Self::MySql)
+            Some(("mariadb", address)) => {
+                ServerUrl::parse(Dialect::MySql, address, parameters, Security::of_mariadb)
+                    .map(Self::MySql)
             }
             Some(("sqlite", path)) => match path.strip_prefix("file:").unwrap_or(path) {
                 path if path.is_empty() || path.starts_with(':') || path.starts_with("file:") => {
@@ -160,7 +112,12 @@ impl Url {
 impl ServerUrl {
     /// Parses the `//HOST:PORT/DATABASE` part of a JDBC URL. A user or password in `parameters`
     /// overrides that in `address`. Fails if there is no user.
-    fn parse(dialect: Dialect, address: &str, parameters: Parameters) -> Result<Self> {
+    fn parse(
+        dialect: Dialect,
+        address: &str,
+        parameters: Parameters,
+        security: fn(&Parameters) -> Result<Security, Refusal>,
+    ) -> Result<Self> {
         let malformed = || {
             invalid_url_error("The URL must go on with //HOST:PORT/DATABASE?NAME=VALUE&NAME=VALUE.")
         };
@@ -211,14 +168,14 @@ impl ServerUrl {
 
         let hosts = hosts.ok_or_else(malformed)?;
         let database = percent_decode(database);
-        let tls = tls(&parameters)?;
+        let security = security(&parameters).map_err(invalid_url_error)?;
         Ok(Self {
             server: Server {
                 hosts,
                 database,
                 user,
                 password,
-                tls,
+                security,
                 connect_timeout,
             },
             parameters,
@@ -244,41 +201,6 @@ fn host_and_port(text: &str, default_port: u16) -> Option<(String, u16)> {
         .then(|| (host.to_owned(), port))
 }
 
-/// Derives the TLS mode and certificate files from a JDBC URL's parameters, such as `sslmode` or
-/// `useSSL`.
-fn tls(parameters: &Parameters) -> Result<Tls> {
-    let is_on = |name| parameters.is(name, "true");
-    let trusts_all = parameters.is("sslfactory", NON_VALIDATING) || is_on("trustServerCertificate");
-    let mode = match parameters.get("sslmode") {
-        Some(name) => TlsMode::from_name(name)
-            .ok_or_else(|| invalid_url_error("The parameter sslmode has an unknown value."))?,
-        None if parameters.is("useSSL", "false") => TlsMode::Disable,
-        None if is_on("ssl") || parameters.is("ssl", "") => TlsMode::VerifyFull,
-        None if is_on("verifyServerCertificate") => TlsMode::VerifyCa,
-        None if is_on("useSSL") && parameters.get("serverSslCert").is_some() => TlsMode::VerifyFull,
-        None if is_on("requireSSL") || is_on("useSSL") && trusts_all => TlsMode::Require,
-        None => TlsMode::Prefer,
-    };
-
-    let text = |name| {
-        parameters
-            .get(name)
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-    };
-    Ok(Tls {
-        mode: if trusts_all {
-            mode.min(TlsMode::Require)
-        } else {
-            mode
-        },
-        root_certificate: text("sslrootcert").or_else(|| text("serverSslCert")),
-        certificate: text("sslcert"),
-        key: text("sslkey"),
-        key_password: text("sslpassword"),
-    })
-}
-
 /// Decodes percent escapes.
 fn percent_decode(text: &str) -> String {
     percent_encoding::percent_decode_str(text)
@@ -292,31 +214,15 @@ fn invalid_url_error(message: impl std::fmt::Display) -> Error {
 }
 
 /// Parses a `postgres://` URL into connection settings. As in `psql`, environment variables such as
-/// `PGUSER` supply the defaults of the login.
+/// `PGUSER` and `PGSSLMODE` supply what the URL lacks.
 pub(crate) fn postgres_server(url: &str) -> Result<Server, String> {
     let rest = ["postgres://", "postgresql://"]
         .into_iter()
         .find_map(|scheme| url.strip_prefix(scheme));
     let rest = rest.ok_or("a database is named as postgres://USER@HOST:PORT/DATABASE")?;
     let variable = |name| std::env::var(name).ok();
-    let has_user = rest
-        .split(['/', '?'])
-        .next()
-        .is_some_and(|authority| authority.contains('@'));
-    let mut defaults = std::collections::BTreeMap::new();
-    if !has_user && let Some(name) = variable("PGUSER").or(variable("USER")) {
-        defaults.insert("user".to_owned(), name);
-    }
-    let parsed = Url::parse(&format!("jdbc:postgresql://{rest}"), &defaults);
-
-    let Url::Postgres(ServerUrl {
-        mut server,
-        parameters,
-    }) = parsed.map_err(|error| error.message)?
-    else {
-        return Err("the URL is not one of PostgreSQL".to_owned());
-    };
-
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let mut parameters = Parameters::from_query(query);
     if let Some(name) = ["host", "hostaddr", "port", "dbname", "service"]
         .iter()
         .find(|key| parameters.get(key).is_some())
@@ -325,6 +231,25 @@ pub(crate) fn postgres_server(url: &str) -> Result<Server, String> {
             "the URL cannot have the parameter {name}: write postgres://USER@HOST:PORT/DATABASE"
         ));
     }
+
+    let has_user = address
+        .split('/')
+        .next()
+        .is_some_and(|authority| authority.contains('@'));
+    if !has_user && let Some(name) = variable("PGUSER").or(variable("USER")) {
+        parameters.add_default("user", &name);
+    }
+    environment::add_defaults(&mut parameters)?;
+    parameters
+        .refuse(NOT_BUILT)
+        .map_err(|refusal| refusal.to_string())?;
+    let parsed = ServerUrl::parse(
+        Dialect::Postgres,
+        &format!("//{address}"),
+        parameters,
+        Security::of_postgres,
+    );
+    let mut server = parsed.map_err(|error| error.message)?.server;
 
     if server.password.is_empty() {
         server.password = variable("PGPASSWORD").unwrap_or_default();
@@ -364,6 +289,7 @@ mod tests {
     use ottla_connect_api::properties;
 
     use super::*;
+    use crate::database::TlsMode;
 
     fn server(text: &str) -> Server {
         match Url::parse(text, &properties([("user", "me"), ("password", "p")])).expect(text) {
@@ -414,7 +340,10 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                server(&format!("jdbc:mysql://db/shop?{query}")).tls.mode,
+                server(&format!("jdbc:mysql://db/shop?{query}"))
+                    .security
+                    .tls
+                    .mode,
                 mode,
                 "{query}"
             );

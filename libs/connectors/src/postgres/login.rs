@@ -1,23 +1,24 @@
-//! The start of a session: TLS by `sslmode`, then a password in plain, by MD5 or by SCRAM.
+//! The start of a session: TLS by `sslmode`, the startup message, and then the password.
 
 use std::sync::Arc;
 use std::{fs, io};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use fallible_iterator::FallibleIterator;
 use ottla_auth::Keys;
 use ottla_connect_api::Context;
-use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 
+use super::authentication::authenticate;
 use super::socket::Socket;
-use super::{server_error, unexpected_response};
-use crate::database::{Cause, DatabaseError, Result, Server, Tls, TlsMode};
+use crate::database::{
+    Cause, ChannelBinding, DatabaseError, Result, Security, Server, Tls, TlsMode,
+};
+
+/// The protocol's name in ALPN, without which PostgreSQL refuses a direct handshake.
+const PROTOCOL: &[u8] = b"postgresql";
 
 /// Connects to PostgreSQL, negotiates TLS and authenticates. `parameters` are added to the startup
 /// message.
@@ -29,17 +30,7 @@ pub(super) fn log_in(
     context: &Context,
 ) -> Result<Socket> {
     let mut socket = Socket::connect(host, port, server.connect_timeout, context)?;
-    if server.tls.mode != TlsMode::Disable && socket.request_tls()? {
-        socket.start_tls(
-            tls_connection(&server.tls, host)
-                .map_err(|error| DatabaseError::new(Cause::Other, error))?,
-        )?;
-    } else if server.tls.mode >= TlsMode::Require {
-        return Err(DatabaseError::new(
-            Cause::Other,
-            "sslmode asks for TLS, and the server has none",
-        ));
-    }
+    encrypt(&mut socket, &server.security, host)?;
 
     let common = [
         ("user", server.user.as_str()),
@@ -55,62 +46,25 @@ pub(super) fn log_in(
     Ok(socket)
 }
 
-/// Answers PostgreSQL's password request, in clear text or by MD5 or SCRAM-SHA-256, and waits until
-/// the server is ready for queries.
-fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
-    let password = server.password.as_bytes();
-    let mut scram = None;
-    loop {
-        socket.flush_output()?;
-        socket.check_deadline()?;
-        match (socket.receive()?, &mut scram) {
-            (Message::ErrorResponse(error), _) => return Err(server_error(&error)),
-            (Message::AuthenticationCleartextPassword, None) => {
-                frontend::password_message(password, &mut socket.output)?;
-            }
-            (Message::AuthenticationMd5Password(body), None) => {
-                let hash = md5_hash(server.user.as_bytes(), password, body.salt());
-                frontend::password_message(hash.as_bytes(), &mut socket.output)?;
-            }
-            (Message::AuthenticationSasl(body), None)
-                if body
-                    .mechanisms()
-                    .any(|mechanism| Ok(mechanism == SCRAM_SHA_256))? =>
-            {
-                let scram = scram.insert(ScramSha256::new(password, ChannelBinding::unsupported()));
-                frontend::sasl_initial_response(
-                    SCRAM_SHA_256,
-                    scram.message(),
-                    &mut socket.output,
-                )?;
-            }
-            (Message::AuthenticationSaslContinue(body), Some(scram)) => {
-                scram.update(body.data())?;
-                frontend::sasl_response(scram.message(), &mut socket.output)?;
-            }
-            (Message::AuthenticationSaslFinal(body), Some(exchange)) => {
-                exchange.finish(body.data())?;
-                scram = None;
-            }
-            (
-                Message::AuthenticationSasl(_)
-                | Message::AuthenticationGss
-                | Message::AuthenticationSspi,
-                _,
-            ) => {
-                return Err(DatabaseError::new(
-                    Cause::Login,
-                    "Ottla logs in only by password or certificate",
-                ));
-            }
-            (Message::ReadyForQuery(_), None) => return Ok(()),
-            // A server that has begun SCRAM must prove that it knows the password.
-            (Message::AuthenticationOk | Message::ReadyForQuery(_), Some(_)) => {
-                return Err(unexpected_response());
-            }
-            _ => {}
-        }
+/// Switches to TLS if both sides want it, and fails if the settings demand it in vain.
+fn encrypt(socket: &mut Socket, security: &Security, host: &str) -> Result<()> {
+    let tls = &security.tls;
+    if tls.is_direct || tls.mode != TlsMode::Disable && socket.request_tls()? {
+        let connection = tls_connection(tls, host);
+        return socket.start_tls(connection.map_err(|why| DatabaseError::new(Cause::Other, why))?);
     }
+
+    let message = match (tls.mode, security.channel_binding) {
+        (TlsMode::Disable, ChannelBinding::Require) => {
+            "channel_binding=require asks for TLS, which sslmode disables"
+        }
+        (TlsMode::Prefer, ChannelBinding::Require) => {
+            "channel_binding=require asks for TLS, and the server has none"
+        }
+        (TlsMode::Disable | TlsMode::Prefer, _) => return Ok(()),
+        _ => "sslmode asks for TLS, and the server has none",
+    };
+    Err(DatabaseError::new(Cause::Other, message))
 }
 
 /// Creates the TLS client state for a connection to the PostgreSQL server `host`, from settings
@@ -122,6 +76,9 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     }
     if tls.mode != TlsMode::VerifyFull {
         keys.set("ssl.endpoint.identification.algorithm", "", "sslmode");
+    }
+    if let Some(version) = tls.only_version {
+        keys.set("ssl.enabled.protocols", version.name(), "the TLS version");
     }
     if let Some(password) = &tls.key_password {
         keys.set("ssl.keystore.password", password, "sslpassword");
@@ -149,11 +106,15 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     let mut config = ottla_link::tls::Connector::new(&keys)
         .map_err(io::Error::other)?
         .config();
-    // As in libpq, `require` checks the server's certificate if a root is named.
-    if tls.mode == TlsMode::Prefer || tls.mode == TlsMode::Require && tls.root_certificate.is_none()
-    {
-        ottla_link::tls::trust_any_server(Arc::make_mut(&mut config));
+    let settings = Arc::make_mut(&mut config);
+    settings.enable_sni = !tls.hides_host;
+    if tls.is_direct {
+        settings.alpn_protocols = vec![PROTOCOL.to_vec()];
     }
+    if !tls.verifies_postgres() {
+        ottla_link::tls::trust_any_server(settings);
+    }
+
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     ClientConnection::new(config, name).map_err(io::Error::other)
 }

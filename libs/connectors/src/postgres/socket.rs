@@ -91,6 +91,11 @@ impl Socket {
         Ok(())
     }
 
+    /// Returns the server's certificate in DER; `None` without TLS.
+    pub(super) fn server_certificate(&self) -> Option<&[u8]> {
+        Some(self.tls.as_ref()?.peer_certificates()?.first()?)
+    }
+
     /// Sends all buffered output to the PostgreSQL server. Whenever the write stalls, it reads the
     /// server's responses to avoid a deadlock.
     pub(super) fn flush_output(&mut self) -> Result<()> {

@@ -245,6 +245,8 @@ fn wrong_settings_are_refused_by_their_keys() {
     let database = items();
     for (key, value) in [
         ("database.password", "wrong-secret"),
+        ("database.gssEncMode", "require"),
+        ("database.requireAuth", "gss"),
         ("plugin.name", "test_decoding"),
         ("slot.name", "a; DROP"),
         ("table.include.list", "public.("),

@@ -1,11 +1,17 @@
 //! Connections with TLS: who is trusted, by the URL.
 
-use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::{fs, thread};
 
 use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::databases::{servers, take};
 
@@ -117,6 +123,7 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
         &[
             ("127.0.0.1", "", Some("f")),
             ("127.0.0.1", "sslmode=require", None),
+            ("127.0.0.1", "channelBinding=require", None),
         ],
     );
 
@@ -148,6 +155,13 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
             Some("t"),
         ),
         ("localhost", "ssl=true", None),
+        ("localhost", "sslmode=require&sslrootcert=@other.pem", None),
+        ("localhost", "sslrootcert=@missing.pem", Some("t")),
+        ("localhost", "sslrootcert=system", None),
+        ("localhost", "channelBinding=require", Some("t")),
+        ("localhost", "channel_binding=require&sslmode=disable", None),
+        ("localhost", "requireAuth=scram-sha-256", Some("t")),
+        ("localhost", "requireAuth=md5,none", None),
         (
             "localhost",
             "sslcert=@tester.pem&sslkey=@tester.key",
@@ -161,6 +175,17 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
     ];
 
     check(&url, &folder, query, &cases);
+    check(
+        &url,
+        &folder,
+        "SELECT version AS tls FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+        &[(
+            "localhost",
+            "ssl_max_protocol_version=TLSv1.2",
+            Some("TLSv1.2"),
+        )],
+    );
+
     // Many times the size of a record of TLS, in both directions.
     let mut sink = servers::jdbc("Sink", &url)
         .with(&[("auto.create", "true")])
@@ -218,6 +243,16 @@ fn mariadb_is_trusted_as_far_as_sslmode_says() {
         ),
         (
             "127.0.0.1",
+            "sslMode=VERIFY_CA&serverSslCert=@ca.pem",
+            Some("t"),
+        ),
+        (
+            "127.0.0.1",
+            "sslMode=VERIFY_CA&serverSslCert=@other.pem",
+            None,
+        ),
+        (
+            "127.0.0.1",
             "sslMode=VERIFY_IDENTITY&serverSslCert=@ca.pem",
             None,
         ),
@@ -228,4 +263,95 @@ fn mariadb_is_trusted_as_far_as_sslmode_says() {
         ),
     ];
     check(&url, &folder, query, &cases);
+}
+
+/// Returns the error of a source whose server is played by `serve`, and the result of that.
+fn refusal_of_mock<T: Send>(
+    parameters: &str,
+    key: CertifiedKey,
+    serve: impl FnOnce(&mut StreamOwned<ServerConnection, TcpStream>) -> T + Send,
+) -> (String, T) {
+    let provider = Arc::new(provider());
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("the default versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+
+    thread::scope(|scope| {
+        let server = scope.spawn(move || {
+            let (mut tcp, _) = listener.accept().expect("a client");
+            tcp.read_exact(&mut [0; 8]).expect("the request for TLS");
+            tcp.write_all(b"S").expect("the client waits");
+            let tls = ServerConnection::new(Arc::new(config)).expect("a connection");
+            serve(&mut StreamOwned::new(tls, tcp))
+        });
+        let url = format!("jdbc:postgresql://{address}/shop?{parameters}");
+        let settings = servers::jdbc("Sink", &url).with(&[("connection.attempts", "1")]);
+        let error = settings.sink().err().expect("it is refused");
+        (error.message, server.join().expect("the server's result"))
+    })
+}
+
+#[allow(deprecated, reason = "the product uses ring too")]
+fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// A self-signed certificate of `owner`, with which `signer` signs the handshakes.
+fn certified(owner: &KeyPair, signer: &KeyPair) -> CertifiedKey {
+    let certificate = CertificateParams::default().self_signed(owner);
+    let key = PrivateKeyDer::Pkcs8(signer.serialize_der().into());
+    CertifiedKey::new(
+        vec![certificate.expect("a certificate").der().clone()],
+        provider()
+            .key_provider
+            .load_private_key(key)
+            .expect("a key"),
+    )
+}
+
+#[test]
+fn a_login_that_is_ruled_out_gets_no_password() {
+    const PLAIN: &[u8] = b"R\0\0\0\x08\0\0\0\x03";
+    const MD5: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
+    const UNBOUND: &[u8] = b"R\0\0\0\x17\0\0\0\x0aSCRAM-SHA-256\0\0";
+    const TRUST: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+    const READY: &[u8] = b"Z\0\0\0\x05I";
+
+    let key = KeyPair::generate().expect("a key");
+    for (demand, request, expected) in [
+        ("channel_binding=require", PLAIN, "in plain text"),
+        ("channel_binding=require", MD5, "by MD5"),
+        ("channel_binding=require", UNBOUND, "does not offer it"),
+        ("channel_binding=require", TRUST, "no password"),
+        ("channel_binding=require", READY, "no password"),
+        ("require_auth=scram-sha-256", PLAIN, "in plain text"),
+        ("require_auth=!md5", MD5, "by MD5"),
+        ("require_auth=!none", TRUST, "no password"),
+    ] {
+        let (error, answer) = refusal_of_mock(demand, certified(&key, &key), |client| {
+            let mut length = [0; 4];
+            client.read_exact(&mut length).expect("a startup message");
+            let mut startup = vec![0; u32::from_be_bytes(length) as usize - 4];
+            client.read_exact(&mut startup).expect("a startup message");
+            client.write_all(request).expect("the client waits");
+            client.read(&mut [0]).unwrap_or(0)
+        });
+        assert!(error.contains(expected), "{demand}: {error}");
+        assert_eq!(answer, 0, "{demand}: {error}");
+    }
+}
+
+/// Channel binding would otherwise accept any server that shows a copy of the real certificate.
+#[test]
+fn a_server_has_to_own_even_a_certificate_that_is_not_verified() {
+    let [owner, other] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+    let (error, has_startup) =
+        refusal_of_mock("sslmode=require", certified(&owner, &other), |client| {
+            client.read_exact(&mut [0]).is_ok()
+        });
+    assert!(!has_startup && error.contains("BadSignature"), "{error}");
 }

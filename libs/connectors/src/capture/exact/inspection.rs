@@ -13,7 +13,6 @@ use crate::capture::settings::Settings;
 use crate::capture::stream::MESSAGES_VERSION;
 use crate::capture::structure::{self, Structure};
 use crate::capture::{catalogue, definition, slot};
-use crate::database::{Server, TlsMode};
 use crate::jdbc::{self, CopyState, ExistingTable};
 use crate::postgres::Connection;
 
@@ -74,41 +73,6 @@ pub(super) fn error_message(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// Returns a server's TLS settings as URL parameters such as `sslmode`. File paths are made
-/// absolute, since a worker may have another working directory.
-fn tls_parameters(Server { tls, .. }: &Server) -> Vec<(&'static str, String)> {
-    let mode = match tls.mode {
-        TlsMode::Disable => "disable",
-        TlsMode::Prefer => "prefer",
-        TlsMode::Require => "require",
-        TlsMode::VerifyCa => "verify-ca",
-        TlsMode::VerifyFull => "verify-full",
-    };
-    let files = [
-        ("sslrootcert", &tls.root_certificate),
-        ("sslcert", &tls.certificate),
-        ("sslkey", &tls.key),
-    ];
-    let files = files.into_iter().filter_map(|(name, path)| {
-        Some((
-            name,
-            std::path::absolute(path.as_ref()?)
-                .ok()?
-                .to_string_lossy()
-                .into_owned(),
-        ))
-    });
-
-    let password = tls
-        .key_password
-        .clone()
-        .map(|password| ("sslpassword", password));
-    files
-        .chain(password)
-        .chain([("sslmode", mode.to_owned())])
-        .collect()
-}
-
 impl Source {
     /// Converts a `postgres://` URL into the capture connector's `database.*` settings. Fails
     /// unless it names exactly one host.
@@ -126,7 +90,7 @@ impl Source {
         ];
         let all = login
             .into_iter()
-            .chain(tls_parameters(&server))
+            .chain(server.security.to_postgres())
             .filter(|(_, value)| !value.is_empty());
         Ok(all
             .map(|(name, value)| (format!("database.{name}"), value))
@@ -450,7 +414,7 @@ impl Target {
         );
 
         let query = ::url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(tls_parameters(&server))
+            .extend_pairs(server.security.to_postgres())
             .finish();
         let url = format!(
             "jdbc:postgresql://{}/{database}?{query}",
