@@ -108,9 +108,9 @@ async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
             mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
             | mysql_async::Error::Io(_),
         ) if tls.mode == TlsMode::Prefer => Conn::new(options).await,
-        // `mysql_async` skips the host's check only if the error's text has this word, which rustls
-        // no longer prints, although it does print the host. The real host is tried first, since a
-        // proxy may route by it.
+        // `mysql_async` takes no verifier of ours, and skips the host's check only if the error's
+        // text has this word. rustls no longer prints it, but does print the host. The chain is
+        // still verified. The real host is tried first, since a proxy may route by it.
         Err(error) if tls.mode == TlsMode::VerifyCa && is_for_other_host(&error) => {
             let renamed = encrypted.with_danger_tls_hostname_override(Some("NotValidForName"));
             Conn::new(options.ssl_opts(renamed)).await
