@@ -231,8 +231,10 @@ pub(super) fn parse_security(config: &Config) -> Result<Security> {
     }
 
     Security::of_postgres(&parameters).map_err(|refusal| {
+        // The key may have libpq's spelling or Java's, as `require_auth` or `requireAuth`.
+        let plain = |name: &str| name.replace('_', "").to_ascii_lowercase();
         let mut names = given.keys().map(String::as_str);
-        let written = names.find(|name| name.eq_ignore_ascii_case(refusal.parameter));
+        let written = names.find(|name| plain(name) == plain(refusal.parameter));
         let key = format!("database.{}", written.unwrap_or(refusal.parameter));
         Error::setting(key, refusal)
     })
