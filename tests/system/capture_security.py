@@ -54,6 +54,7 @@ class Security(Captured):
             ("off", "PGSERVICE=loose PGGSSENCMODE=disable PGSSLROOTCERT=none PGSSLCERT=none", "", ""),
             ("on", "PGSSLMODE=require PGSSLROOTCERT=pg/other.crt", "", "certificate"),
             ("on", "PGSSLMODE=require PGSSLROOTCERT=pg/other.crt", "sslrootcert=pg/server.crt", ""),
+            ("on", "PGSSLMODE=require PGSSLROOTCERT=missing", "", "No such file"),
             ("on", "PGSSLROOTCERT=system", "", "certificate"),
             ("on", "PGSSLROOTCERT=system SSL_CERT_FILE=pg/server.crt", "", ""),
             ("on", "", "channel_binding=require", "no password"),
@@ -82,6 +83,9 @@ class Security(Captured):
         said = self.capture_with("PGREQUIREAUTH=md5", name, "--verify", urls[0], code=1)
         has(said, "the second database", "require_auth")
 
-        said = self.capture_with("PGREQUIREAUTH=md5", name, "--remove", code=1)
-        has(said, "require_auth", "sslmode=verify-full")
+        has(self.capture_with("PGREQUIREAUTH=md5", name, "--remove", code=1), "share no method")
+
+        # The command that it proposes for a second attempt keeps the demands.
+        said = self.capture_with("PGSSLROOTCERT=pg/other.crt", name, "--remove", code=1)
+        has(said, "certificate", "sslmode=verify-full", "channelBinding=require")
         has(self.capture_with(demands, name, urls[0], "--remove"), "its slot is dropped")

@@ -180,7 +180,7 @@ impl TlsVersion {
 }
 
 impl AuthMethod {
-    const ALL: [Self; 4] = [Self::None, Self::Password, Self::Md5, Self::Scram];
+    pub(crate) const ALL: [Self; 4] = [Self::None, Self::Password, Self::Md5, Self::Scram];
 
     /// Returns the method's name in `require_auth`.
     pub(crate) fn name(self) -> &'static str {

@@ -5,13 +5,12 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use crate::database::{Parameters, Security, TlsMode};
+use crate::database::{AuthMethod, Parameters, Security, TlsMode};
 
 /// libpq's variables, and the parameters that they supply.
-const VARIABLES: [(&str, &str); 15] = [
+const VARIABLES: [(&str, &str); 14] = [
     ("PGCHANNELBINDING", "channel_binding"),
     ("PGGSSENCMODE", "gssencmode"),
-    ("PGMINPROTOCOLVERSION", "min_protocol_version"),
     ("PGREQUIREAUTH", "require_auth"),
     ("PGSSLCERT", "sslcert"),
     ("PGSSLCERTMODE", "sslcertmode"),
@@ -73,6 +72,9 @@ pub(crate) fn tighten(stored: &Security) -> Result<Security, String> {
         if !both.refused_methods.contains(method) {
             both.refused_methods.push(*method);
         }
+    }
+    if both.refused_methods.len() == AuthMethod::ALL.len() {
+        return Err("PGREQUIREAUTH and the capture's require_auth share no method".to_owned());
     }
     Ok(both)
 }

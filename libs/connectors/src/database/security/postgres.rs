@@ -9,11 +9,8 @@ const VERSION_MIN: &str = "ssl_min_protocol_version";
 const VERSION_MAX: &str = "ssl_max_protocol_version";
 /// The methods of `require_auth` that Ottla never logs in by.
 const OTHER_METHODS: [&str; 3] = ["gss", "sspi", "oauth"];
-/// The limit of `postgres-protocol`.
-const SCRAM_ITERATIONS_MAX: u32 = 100_000;
 
 const UNSUPPORTED: &[(&str, &[&str])] = &[
-    ("min_protocol_version", &["3.0"]),
     // A service's file may hold any demand.
     ("service", &[]),
     ("sslcertmode", &["allow", "disable"]),
@@ -41,15 +38,6 @@ impl Security {
     /// Reads the parameters of a connection to PostgreSQL.
     pub(crate) fn of_postgres(parameters: &Parameters) -> Result<Self, Refusal> {
         parameters.refuse(UNSUPPORTED)?;
-        if let Some(limit) = parameters.text("scramMaxIterations")
-            && !limit
-                .parse()
-                .is_ok_and(|limit: u32| limit == 0 || limit >= SCRAM_ITERATIONS_MAX)
-        {
-            let reason = format!("cannot be less than {SCRAM_ITERATIONS_MAX}");
-            return Err(Refusal::new("scramMaxIterations", &reason));
-        }
-
         let channel_binding = match parameters.get_any(&CHANNEL_BINDING) {
             None => ChannelBinding::Prefer,
             Some(name) => match name.to_ascii_lowercase().as_str() {
@@ -253,8 +241,8 @@ mod tests {
             "gssencmode=prefer&krbsrvname=pg&requirepeer=pg&sslcompression=1",
             "sslcertmode=disable&sslcert=/a&sslkey=/b",
             "sslrootcert=/unused&sslcrl=/unused",
-            "ssl_min_protocol_version=TLSv1&min_protocol_version=3.0",
-            "require_auth=!gss&scramMaxIterations=0&sslnegotiation=postgres",
+            "ssl_min_protocol_version=TLSv1",
+            "require_auth=!gss&sslnegotiation=postgres",
         ] {
             assert_eq!(kept(query).as_deref(), Ok("sslmode=prefer"), "{query}");
         }
@@ -274,7 +262,6 @@ mod tests {
             ("require_auth=md5,!password", "require_auth"),
             ("ssl_min_protocol_version=1.3", VERSION_MIN),
             ("ssl_max_protocol_version=TLSv1.1", VERSION_MAX),
-            ("scramMaxIterations=4096", "scramMaxIterations"),
         ] {
             assert_eq!(kept(query), Err(parameter));
         }
