@@ -54,6 +54,14 @@ pub(super) struct TableId {
     pub(super) name: String,
 }
 
+impl TableId {
+    /// Returns the schema as a parameter, which is null if the table has none.
+    pub(super) fn schema_cell(&self) -> Cell<'_> {
+        let schema = self.schema.as_deref();
+        schema.map_or(Cell::Null, |schema| Cell::Text(schema.into()))
+    }
+}
+
 impl fmt::Display for TableId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.schema {
@@ -115,13 +123,7 @@ impl Dialect {
                  extra LIKE '% GENERATED%', column_default <> 'NULL' \
                  FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) \
                  AND table_name = ? ORDER BY ordinal_position",
-                vec![
-                    table
-                        .schema
-                        .as_deref()
-                        .map_or(Cell::Null, |schema| Cell::Text(schema.into())),
-                    name,
-                ],
+                vec![table.schema_cell(), name],
             ),
             Self::Sqlite => (
                 "SELECT name, lower(type), NOT (`notnull` OR is_rowid), is_rowid, hidden > 1, \
@@ -245,8 +247,7 @@ impl Dialect {
             (_, Type::Boolean) => ["BOOLEAN", "TINYINT", "INTEGER"],
             // MySQL has no keys of the type TEXT, and its usual collations take `a` for `A`.
             (_, Type::String) if is_key => ["TEXT", "VARCHAR(256) COLLATE utf8mb4_bin", "TEXT"],
-
-            (_, Type::String) => ["TEXT", "TEXT", "TEXT"],
+            (_, Type::String) => ["TEXT", "LONGTEXT", "TEXT"],
             (_, Type::Bytes) if is_key => ["BYTEA", "VARBINARY(1024)", "BLOB"],
             (_, Type::Bytes) => ["BYTEA", "LONGBLOB", "BLOB"],
             (_, Type::Struct) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {

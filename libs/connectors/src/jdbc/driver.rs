@@ -30,6 +30,12 @@ pub(super) trait Driver: Send {
         Ok(())
     }
 
+    /// Lists the columns of a query without running it. Only MySQL's have to be known in advance,
+    /// so the other databases list none.
+    fn describe(&mut self, _sql: &str) -> Result<Vec<PreparedColumn>> {
+        Ok(Vec::new())
+    }
+
     /// Returns the number of `UPDATE` statements since the last call that matched no row.
     fn take_missed_updates(&mut self) -> u64;
 
@@ -109,6 +115,13 @@ pub(super) struct ResultColumn {
     pub(super) adds_nulls: bool,
 }
 
+/// A column of a query that has not run yet.
+pub(super) struct PreparedColumn {
+    pub(super) name: String,
+    /// The column is a `TIMESTAMP` of MySQL.
+    pub(super) is_instant: bool,
+}
+
 /// The type of a database column, reduced to the categories that JDBC distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SqlType {
@@ -145,6 +158,28 @@ pub(super) struct TableColumn {
     pub(super) type_name: String,
     /// The kind of the column, or of an array's elements.
     pub(super) kind: TypeCategory,
+}
+
+impl TableColumn {
+    /// Returns the first word of the type's name, such as `varchar`.
+    pub(super) fn base_type(&self) -> &str {
+        let mut words = self.type_name.split([' ', '(', '[']);
+        words.next().unwrap_or_default()
+    }
+
+    /// Returns the number in the type's parentheses: a length, or the precision of a decimal.
+    pub(super) fn size(&self) -> Option<usize> {
+        self.type_name.split(['(', ',', ')']).nth(1)?.parse().ok()
+    }
+
+    /// Returns the most characters of a `varchar`, or `None` for other types.
+    pub(super) fn varchar_length(&self) -> Option<usize> {
+        let is_varchar = ["varchar(", "character varying("]
+            .iter()
+            .any(|start| self.type_name.starts_with(start));
+        self.size()
+            .filter(|_| is_varchar && !self.type_name.ends_with("[]"))
+    }
 }
 
 /// The kind of a SQL column's type, such as money or date, which tells how values written to it are

@@ -9,7 +9,7 @@ use mysql_async::{ClientIdentity, Column, Conn, DriverError, OptsBuilder, Params
 use ottla_connect_api::Context;
 use tokio::runtime::Runtime;
 
-use super::driver::{Cell, Driver, ResultColumn, RowHandler, SqlType};
+use super::driver::{Cell, Driver, PreparedColumn, ResultColumn, RowHandler, SqlType};
 use super::url::ServerUrl;
 use crate::database::{Cause, DatabaseError, KEEPALIVE_IDLE, Result, Tls, TlsMode};
 use crate::waiting::{block_unless_stopped, runtime};
@@ -17,10 +17,23 @@ use crate::waiting::{block_unless_stopped, runtime};
 /// The statements that stay prepared on one connection. All clients of a server share 16,382.
 const PREPARED_MAX: usize = 128;
 const BINARY_CHARACTER_SET: u16 = 63;
-/// A value that does not fit is an error, as with Java's driver. The server waits for a reader
-/// whose brokers lag behind.
-const SESSION: &str = "SET NAMES utf8mb4, SESSION net_write_timeout = 3600, SESSION autocommit = 1, \
-                       SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
+/// The server waits for a reader whose brokers lag behind. MySQL 8 would cache a table's
+/// `update_time` for a day; other servers skip the comment with that version.
+const SESSION: &str = "SET NAMES utf8mb4, SESSION net_write_timeout = 3600, SESSION autocommit = 1 \
+                       /*!80003 , SESSION information_schema_stats_expiry = 0 */";
+/// A value that does not fit is an error in every engine, since a key that is cut or clamped is
+/// that of another row. So this follows the user's `sessionVariables`.
+const STRICT: &str =
+    "SET SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')";
+
+/// Makes the present UTC offset the session's zone, so that no hour occurs twice. The zone is kept
+/// in `@ottla_zone`, and the offset's seconds in `@ottla_offset`.
+pub(super) const FIX_ZONE: &str = "SET @ottla_zone = @@session.time_zone, \
+    @ottla_offset = TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW()), \
+    time_zone = CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), \
+    TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
+/// Undoes [`FIX_ZONE`].
+pub(super) const RESTORE_ZONE: &str = "SET time_zone = @ottla_zone";
 
 /// A blocking connection to MySQL or MariaDB, built on `mysql_async`.
 pub(super) struct MySql {
@@ -41,11 +54,15 @@ impl MySql {
         let variables = parameters
             .get("sessionVariables")
             .map(|variables| format!("SET {variables}"));
+        let mut statements = vec![SESSION.to_owned()];
+        statements.extend(variables);
+        statements.push(STRICT.to_owned());
+
         let options = OptsBuilder::default()
             .user(Some(&server.user))
             .pass(Some(&server.password))
             .db_name(Some(&server.database).filter(|name| !name.is_empty()))
-            .init([SESSION.to_owned()].into_iter().chain(variables).collect())
+            .init(statements)
             .stmt_cache_size(PREPARED_MAX)
             .tcp_keepalive(Some(KEEPALIVE_IDLE))
             .client_found_rows(true)
@@ -127,6 +144,20 @@ impl Driver for MySql {
                     .is_some_and(|connection| connection.affected_rows() == 0),
         );
         Ok(())
+    }
+
+    fn describe(&mut self, sql: &str) -> Result<Vec<PreparedColumn>> {
+        let mut columns = Vec::new();
+        self.call(async |connection| {
+            let statement = connection.prep(sql).await?;
+            columns.extend(statement.columns().iter().map(|column| PreparedColumn {
+                name: column.name_str().into_owned(),
+                is_instant: column.column_type() == ColumnType::MYSQL_TYPE_TIMESTAMP,
+            }));
+            // A cached statement would keep these columns when a table is altered.
+            connection.close(statement).await
+        })?;
+        Ok(columns)
     }
 
     fn take_missed_updates(&mut self) -> u64 {
@@ -282,16 +313,37 @@ impl From<mysql_async::Error> for DatabaseError {
             &error.state,
             format_args!("{}; error {}", error.message, error.code),
         );
+        judged.code = error.code.to_string();
         match error.code {
             // A lock was not given in time, the server is read-only, or the session was ended.
-            1205 | 1290 | 1317 | 1927 | 4031 => Self::new(Cause::Transient, judged),
-            // A cut or missing value, a failed check, or a name or default that cannot be one.
-            1059 | 1060 | 1067 | 1103 | 1166 | 1265 | 1300 | 1364 | 1366 | 3819 => {
-                judged.cause = Cause::Data;
-                judged.code = error.code.to_string();
-                judged
-            }
-            _ => judged,
+            1205 | 1290 | 1317 | 1927 | 4031 => judged.cause = Cause::Transient,
+            code if is_bad_data(code) => judged.cause = Cause::Data,
+            _ => {}
         }
+        judged
     }
+}
+
+/// Tells whether an error refuses one record, although its SQLSTATE does not say so. The numbers
+/// are those of MySQL's `share/messages_to_clients.txt`, and 1977 is MariaDB's.
+fn is_bad_data(code: u16) -> bool {
+    matches!(
+        code,
+        // A name or a default that cannot be one.
+        1059 | 1060 | 1067 | 1103 | 1166
+        // A value that is missing, cut or of another type.
+        | 1265 | 1299 | 1364 | 1366 | 1411 | 1423 | 1525
+        // A character that the column's character set lacks.
+        | 1267 | 1270 | 1271 | 1300 | 1977 | 3854 | 3988
+        // A row or a value that is too large.
+        | 1118 | 1301 | 1713
+        // A failed check of a table, a view or a JSON schema.
+        | 1369 | 3819 | 3934
+        // A row for which there is no partition.
+        | 1526 | 1748
+        // A value that a functional or multi-valued index cannot hold.
+        | 3751 | 3905 | 3906 | 3908
+        // Invalid JSON, geometries and vectors.
+        | 3069..=3072 | 3142 | 3033 | 3055 | 3643 | 6136..=6138
+    )
 }

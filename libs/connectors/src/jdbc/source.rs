@@ -132,7 +132,6 @@ impl Connector for JdbcSource {
             return Err(Error::failed(message).with_key(key));
         }
 
-        reader::compare_zones(&settings.database, &mut *driver, context)?;
         let reader = |table| {
             Ok((
                 Instant::now(),

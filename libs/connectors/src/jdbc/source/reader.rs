@@ -2,26 +2,33 @@
 
 mod ceiling;
 mod changes;
+mod instants;
+mod offset;
 mod recount;
 mod scan;
 
+use std::cell::RefCell;
 use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use ottla_connect_api::{Config, Context, Error, Fields, Result, SourceOffset, SourceRecord, json};
+use ottla_connect_api::{Config, Context, Error, Fields, Result, SourceRecord, json};
 
 use self::ceiling::{Ceiling, ReadLimit};
+use self::instants::Instants;
+pub(super) use self::offset::check_offset;
+use self::offset::{Offset, Position};
 use self::recount::Recount;
 use self::scan::Scan;
 use super::columns::{self, Mapping};
 use super::tables::current_database;
-use crate::calendar::{SECOND, offset_at};
-use crate::database::Patterns;
+use crate::calendar::SECOND;
+use crate::database::{self, Patterns};
 use crate::jdbc::dialect::{Dialect, TableId};
 use crate::jdbc::driver::{Cell, Driver, TableColumn, find_column};
+use crate::jdbc::mysql::{FIX_ZONE, RESTORE_ZONE};
 use crate::jdbc::{Database, require};
 
 const INCREMENTING: &str = "incrementing.column.name";
@@ -135,94 +142,6 @@ fn parse_table_columns(config: &Config, key: &str) -> Result<Vec<(Patterns, Vec<
     config.list(key).iter().map(entry).collect()
 }
 
-/// Warns if the UTC offset of a MySQL session differs from that of `db.timezone`. MySQL prints a
-/// `TIMESTAMP` in the session's zone, and does not say which that is.
-pub(super) fn compare_zones(
-    database: &Database,
-    driver: &mut dyn Driver,
-    context: &Context,
-) -> Result<()> {
-    if database.dialect == Dialect::MySql {
-        let own = (offset_at(&database.zone, context.now_ms() * 1000) / SECOND).to_string();
-        let differs =
-            driver.texts("SELECT TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW())", &[])? != [[own]];
-        let warning = "The server's time zone is not db.timezone, so the values of TIMESTAMP columns are moved.";
-        context.warn("db.timezone", differs.then(|| warning.to_owned()));
-    }
-    Ok(())
-}
-
-/// A row's values of the timestamp and incrementing columns, by which the source orders rows and
-/// resumes reading.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Position {
-    /// In microseconds.
-    timestamp: Option<i64>,
-    incrementing: Option<i64>,
-}
-
-impl Position {
-    /// Reads the last values of the timestamp and incrementing columns from a stored source offset.
-    fn from_offset(offset: &Fields) -> Self {
-        let number = |key| offset.get(key).and_then(serde_json::Value::as_i64);
-        // The nanoseconds are those of the second, and so repeat the milliseconds.
-        let timestamp = number("timestamp").map(|millis| match number("timestamp_nanos") {
-            Some(nanos) => millis
-                .div_euclid(1000)
-                .saturating_mul(SECOND)
-                .saturating_add(nanos / 1000),
-            None => millis.saturating_mul(1000),
-        });
-        Self {
-            timestamp,
-            incrementing: number("incrementing"),
-        }
-    }
-
-    /// Encodes the position as a source offset.
-    fn to_offset(self) -> Fields {
-        let entries = [
-            (
-                "timestamp",
-                self.timestamp.map(|micros| micros.div_euclid(1000)),
-            ),
-            (
-                "timestamp_nanos",
-                self.timestamp
-                    .map(|micros| micros.rem_euclid(SECOND) * 1000),
-            ),
-            ("incrementing", self.incrementing),
-        ];
-        entries
-            .into_iter()
-            .filter_map(|(key, number)| Some((key.to_owned(), number?.into())))
-            .collect()
-    }
-}
-
-/// Validates a JDBC source offset submitted through the REST API. Its partition must name a table
-/// or query, and the offset may hold only the integers `incrementing`, `timestamp` and
-/// `timestamp_nanos`.
-pub(super) fn check_offset(given: &SourceOffset) -> Result<()> {
-    let Some(offset) = &given.offset else {
-        return Ok(());
-    };
-    let is_known = |(key, value): (&String, &serde_json::Value)| {
-        ["incrementing", "timestamp", "timestamp_nanos"].contains(&key.as_str()) && value.is_i64()
-    };
-    let names_a_source = ["table", "query"]
-        .iter()
-        .any(|key| given.partition.contains_key(*key));
-    if names_a_source && offset.iter().all(is_known) {
-        Ok(())
-    } else {
-        Err(Error::record(
-            "A partition has the key table or query, and an offset the integers incrementing, timestamp \
-             and timestamp_nanos.",
-        ))
-    }
-}
-
 /// The reader of one table or custom query of a JDBC source, with its topic and the position
 /// reached.
 pub(super) struct Reader {
@@ -232,6 +151,12 @@ pub(super) struct Reader {
     partition: Fields,
     /// All rows up to here have been handed over.
     position: Position,
+    /// The position as it is stored.
+    offset: Offset,
+    /// The timestamps of positions are the instants of MySQL's `TIMESTAMP`.
+    counts_instants: bool,
+    /// Rows up to here were never wanted. `None` if the task began without a stored offset.
+    floor: Option<Position>,
     has_advanced: bool,
     ceiling: Ceiling,
     recount: Recount,
@@ -262,27 +187,27 @@ impl Reader {
         let stored = partitions
             .iter()
             .find_map(|partition| Some((partition, context.offset(partition)?)));
-        let (partition, offset) = stored.unwrap_or((&partitions[0], Fields::new()));
-        let mut position = Position::from_offset(&offset);
-        if position.timestamp.is_none() && settings.has_timestamp {
-            position.timestamp = match settings.initial_ms {
-                Some(-1) => Some(now(&settings.database, driver)?),
-                initial => initial.map(|millis| millis.saturating_mul(1000)),
-            };
+        let (partition, fields) = stored.unwrap_or((&partitions[0], Fields::new()));
+        let mut offset = Offset::from_fields(&fields);
+        let initial_ms = settings.initial_ms.filter(|_| settings.has_timestamp);
+        if let (None, Some(millis)) = (offset.position.timestamp, initial_ms) {
+            let mut timestamp = millis.saturating_mul(1000);
+            let mut instant = timestamp;
+            if millis == -1 {
+                instant = now(&settings.database, true, driver)?;
+                timestamp = now(&settings.database, false, driver)?;
+            }
+            offset.position.timestamp = Some(timestamp);
+            offset.shift = Some(timestamp - instant);
         }
 
-        let initial_ms = settings
-            .initial_ms
-            .filter(|millis| settings.has_timestamp && *millis != -1);
         let initial = Position {
-            timestamp: initial_ms.map(|millis| millis.saturating_mul(1000)),
+            timestamp: initial_ms
+                .filter(|millis| *millis != -1)
+                .map(|millis| millis.saturating_mul(1000)),
             incrementing: None,
         };
-        let floor = if offset.is_empty() {
-            position
-        } else {
-            initial.min(position)
-        };
+        let floor = (!fields.is_empty()).then_some(initial);
 
         let topic = [
             settings.topic_prefix.as_str(),
@@ -294,11 +219,14 @@ impl Reader {
             table,
             topic: topic.into(),
             partition,
-            position,
+            position: offset.position,
+            offset,
+            counts_instants: false,
+            floor,
             has_advanced: false,
             ceiling: Ceiling::default(),
-            recount: Recount::new(floor, position),
-            has_first_rows: !offset.is_empty(),
+            recount: Recount::starting(floor, offset.position),
+            has_first_rows: !fields.is_empty(),
             context: context.clone(),
         })
     }
@@ -324,19 +252,93 @@ impl Reader {
         driver: &mut dyn Driver,
         polls: &SyncSender<Vec<SourceRecord>>,
     ) -> Result<()> {
-        // An error drops the ceiling together with the connection.
-        let mut ceiling = mem::take(&mut self.ceiling);
         let described = self
             .table
             .as_ref()
             .map(|table| driver.columns(settings.database.dialect, table))
             .transpose()?;
-        let order = OrderBy::new(settings, self.table.as_ref().zip(described.as_deref()))?;
-        let start = self.position;
-        let source = self
-            .table
+        let mut order = OrderBy::new(settings, self.table.as_ref().zip(described.as_deref()))?;
+        let selection = Selection::new(self.table.as_ref(), settings, &order, driver)
+            .map_err(|error| error.within(format_args!("Cannot read {}", self.source())))?;
+
+        if let Some(instants) = &selection.instants {
+            let names = order.timestamp_names.iter();
+            let count = names.filter(|name| instants.contains(name)).count();
+            order.counts_instants = count > 0 && count == order.timestamp_names.len();
+            // Together with a `DATETIME`, a `TIMESTAMP` counts as its local time.
+            order.is_zone_fixed = (count == 0 || order.counts_instants)
+                && !instants::needs_local_times(self.table.as_ref(), settings, driver)?;
+        }
+        if order.counts_instants != self.counts_instants {
+            self.resume(order.counts_instants, &settings.database, driver)?;
+        }
+
+        if order.is_zone_fixed {
+            driver.run(FIX_ZONE)?;
+        }
+        let rows = NewRows::new(self, settings, &order, &selection, driver)?;
+        self.read_rows(
+            &rows,
+            &described.unwrap_or_default(),
+            readers,
+            driver,
+            polls,
+        )?;
+        if order.is_zone_fixed {
+            driver.run(RESTORE_ZONE)?;
+        }
+        Ok(())
+    }
+
+    /// Names the table or the query for a message.
+    fn source(&self) -> String {
+        self.table
             .as_ref()
-            .map_or("the query".to_owned(), |table| format!("the table {table}"));
+            .map_or("the query".to_owned(), |table| format!("the table {table}"))
+    }
+
+    /// Takes the position from the offset anew, once the type of the timestamp column is known or
+    /// has changed.
+    fn resume(
+        &mut self,
+        counts_instants: bool,
+        database: &Database,
+        driver: &mut dyn Driver,
+    ) -> Result<()> {
+        let mut position = self.offset.position;
+        match (position.timestamp, self.offset.shift) {
+            (Some(_), Some(shift)) if counts_instants => {
+                position = position.shifted(shift.saturating_neg());
+            }
+            (Some(timestamp), None) if counts_instants => {
+                let clock = database.dialect.timestamp(timestamp, &database.zone);
+                position.timestamp = instants::first_instant(clock, driver)?.or(Some(timestamp));
+            }
+            _ => {}
+        }
+
+        self.position = position;
+        self.counts_instants = counts_instants;
+        self.ceiling = Ceiling::default();
+        self.recount = Recount::starting(self.floor, position);
+        Ok(())
+    }
+
+    /// Sends the rows that were missed, and then those of the new `rows` that are safe to read.
+    /// `described` has the columns of a table.
+    fn read_rows(
+        &mut self,
+        rows: &NewRows<'_>,
+        described: &[TableColumn],
+        readers: u32,
+        driver: &mut dyn Driver,
+        polls: &SyncSender<Vec<SourceRecord>>,
+    ) -> Result<()> {
+        // An error drops the ceiling together with the connection.
+        let mut ceiling = mem::take(&mut self.ceiling);
+        let settings = rows.settings;
+        let start = self.position;
+        let source = self.source();
         let name_source = |mut error: Error| {
             error
                 .message
@@ -344,15 +346,13 @@ impl Reader {
             error
         };
 
-        let rows = NewRows::new(self, settings, &order, driver)?;
-        let readable = ceiling.readable(&rows, driver).map_err(name_source)?;
+        let readable = ceiling.readable(rows, driver).map_err(name_source)?;
         let warning = ceiling.overdue_transaction().map(|name| {
             format!("New rows of {source} wait for {name}, which may still commit an earlier row.")
         });
         self.context
             .warn(&format!("open transaction of {}", self.topic), warning);
 
-        let described = described.unwrap_or_default();
         let send = |reader: &mut Self,
                     driver: &mut dyn Driver,
                     sql: &str,
@@ -361,10 +361,12 @@ impl Reader {
          -> Result<()> {
             let mut scan = Scan {
                 last: reader.position,
+                last_offset: reader.offset,
                 reader,
                 settings,
-                order: &order,
-                described: &described,
+                order: rows.order,
+                instants: rows.selection.instants.as_ref(),
+                described,
                 polls,
                 is_behind,
                 shape: None,
@@ -384,11 +386,11 @@ impl Reader {
             });
             queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
             failure.map_err(name_source)?;
-            scan.send_batch(scan.last)
+            scan.send_batch(true)
         };
 
         for (after, last) in self
-            .find_missed(&rows, readers, driver)
+            .find_missed(rows, readers, driver)
             .map_err(name_source)?
         {
             let (conditions, parameters) = rows.rewound(after).conditions(Some(last));
@@ -474,6 +476,56 @@ impl Reader {
     }
 }
 
+/// The rows and columns that a reader selects.
+struct Selection {
+    /// The quoted table, or the query in parentheses.
+    from: String,
+    /// The whole statement of `bulk` mode.
+    bulk: Option<String>,
+    instants: Option<Instants>,
+}
+
+impl Selection {
+    /// Builds the selection from `table`, or from the configured query if that is `None`.
+    fn new(
+        table: Option<&TableId>,
+        settings: &Settings,
+        order: &OrderBy,
+        driver: &mut dyn Driver,
+    ) -> database::Result<Self> {
+        let Settings { query, suffix, .. } = settings;
+        let from = match table {
+            Some(table) => settings.database.dialect.table(table),
+            None => format!("({query}\n)"),
+        };
+        if !order.columns().is_empty() {
+            return Ok(Self {
+                instants: Instants::find(&format!("SELECT * FROM {from} t"), driver)?,
+                bulk: None,
+                from,
+            });
+        }
+
+        let mut sql = match table {
+            Some(_) => format!("SELECT * FROM {from} {suffix}"),
+            None => format!("{query}\n{suffix}"),
+        };
+        let instants = Instants::find(&sql, driver)?;
+        if let Some(instants) = &instants {
+            let rows = match table {
+                Some(_) => format!("{from} {suffix}"),
+                None => instants::ordered_subquery(&sql, driver)? + " t",
+            };
+            sql = format!("SELECT {} FROM {rows}", instants.select_list());
+        }
+        Ok(Self {
+            from,
+            bulk: Some(sql),
+            instants,
+        })
+    }
+}
+
 /// The parameters of the SQL query that selects the rows which a JDBC source has not read yet: the
 /// table or subquery, the order, and the last position read.
 struct NewRows<'a> {
@@ -481,8 +533,7 @@ struct NewRows<'a> {
     order: &'a OrderBy,
     /// None for a query.
     table: Option<TableId>,
-    /// The quoted table, or the query in parentheses.
-    from: String,
+    selection: &'a Selection,
     after: Position,
     /// Only timestamps before this one are read. In microseconds.
     end: Option<i64>,
@@ -495,22 +546,19 @@ impl<'a> NewRows<'a> {
         reader: &Reader,
         settings: &'a Settings,
         order: &'a OrderBy,
+        selection: &'a Selection,
         driver: &mut dyn Driver,
     ) -> Result<Self> {
-        let from = match &reader.table {
-            Some(table) => settings.database.dialect.table(table),
-            None => format!("({}\n)", settings.query),
-        };
         let time = settings
             .has_timestamp
-            .then(|| now(&settings.database, driver))
+            .then(|| now(&settings.database, order.counts_instants, driver))
             .transpose()?;
         let end = time.map(|micros| micros.saturating_sub(settings.delay_ms.saturating_mul(1000)));
         Ok(Self {
             settings,
             order,
             table: reader.table.clone(),
-            from,
+            selection,
             after: reader.position,
             end,
         })
@@ -520,7 +568,6 @@ impl<'a> NewRows<'a> {
     fn rewound(&self, after: Position) -> Self {
         Self {
             table: self.table.clone(),
-            from: self.from.clone(),
             after,
             end: None,
             ..*self
@@ -532,37 +579,39 @@ impl<'a> NewRows<'a> {
     fn conditions(&self, ceiling: Option<Position>) -> (String, Vec<Cell<'static>>) {
         let Database { dialect, zone, .. } = &self.settings.database;
         let order = self.order;
-        let mut parameters = Vec::new();
-        let mut place = |cell| {
+        let parameters = RefCell::new(Vec::new());
+        let place = |cell| {
+            let mut parameters = parameters.borrow_mut();
             parameters.push(cell);
             dialect.placeholder(parameters.len())
+        };
+        let time = |micros: i64| {
+            if order.counts_instants {
+                // No `TIMESTAMP` is before 1970, and the server converts no such time.
+                instants::from_micros(&place(Cell::Integer(micros.max(0))))
+            } else {
+                place(dialect.timestamp(micros, zone))
+            }
         };
         let [below, at_most, at_least, above] =
             ["<", "<=", ">=", ">"].map(|symbol| dialect.operator(symbol));
         let mut conditions = Vec::new();
         if let Some((timestamp, end)) = order.timestamp.as_ref().zip(self.end) {
-            conditions.push(format!(
-                "{timestamp} {below} {}",
-                place(dialect.timestamp(end, zone))
-            ));
+            conditions.push(format!("{timestamp} {below} {}", time(end)));
         }
 
-        let since = order.timestamp.as_ref().zip(
-            self.after
-                .timestamp
-                .map(|micros| dialect.timestamp(micros, zone)),
-        );
+        let since = order.timestamp.as_ref().zip(self.after.timestamp);
         conditions.extend(match (since, &order.incrementing, self.after.incrementing) {
             (Some((timestamp, since)), Some(id), Some(last)) => {
-                let [from, after, last] = [since.clone(), since, Cell::Integer(last)].map(&mut place);
+                let [from, after, last] = [time(since), time(since), place(Cell::Integer(last))];
                 Some(format!(
                     "{timestamp} {at_least} {from} AND ({timestamp} {above} {after} OR {id} {above} {last})"
                 ))
             }
             (Some((timestamp, since)), Some(_), None) => {
-                Some(format!("{timestamp} {at_least} {}", place(since)))
+                Some(format!("{timestamp} {at_least} {}", time(since)))
             }
-            (Some((timestamp, since)), None, _) => Some(format!("{timestamp} {above} {}", place(since))),
+            (Some((timestamp, since)), None, _) => Some(format!("{timestamp} {above} {}", time(since))),
             (None, Some(id), Some(last)) => Some(format!("{id} {above} {}", place(Cell::Integer(last)))),
             (None, ..) => None,
         });
@@ -577,15 +626,9 @@ impl<'a> NewRows<'a> {
         let ceiling = ceiling.unwrap_or_default();
         let mut earlier = String::new();
         if let Some((timestamp, micros)) = order.timestamp.as_ref().zip(ceiling.timestamp) {
-            conditions.push(format!(
-                "{timestamp} {at_most} {}",
-                place(dialect.timestamp(micros, zone))
-            ));
+            conditions.push(format!("{timestamp} {at_most} {}", time(micros)));
             if ceiling.incrementing.is_some() {
-                earlier = format!(
-                    "{timestamp} {below} {} OR ",
-                    place(dialect.timestamp(micros, zone))
-                );
+                earlier = format!("{timestamp} {below} {} OR ", time(micros));
             }
         }
 
@@ -595,7 +638,7 @@ impl<'a> NewRows<'a> {
                 place(Cell::Integer(last))
             ));
         }
-        (conditions.join(" AND "), parameters)
+        (conditions.join(" AND "), parameters.into_inner())
     }
 
     /// Builds the `SELECT` that polls for new rows up to the position `ceiling`, with its
@@ -610,20 +653,16 @@ impl<'a> NewRows<'a> {
         let Self {
             settings,
             order,
-            from,
+            selection: Selection { from, bulk, .. },
             ..
         } = self;
+        if let Some(sql) = bulk {
+            return Ok((sql.clone(), Vec::new()));
+        }
+
         let dialect = &settings.database.dialect;
         let sorting = order.columns().join(", ");
         let mut suffix = settings.suffix.as_str();
-        if sorting.is_empty() {
-            let sql = match settings.query.as_str() {
-                "" => format!("SELECT * FROM {from} {suffix}"),
-                query => format!("{query}\n{suffix}"),
-            };
-            return Ok((sql, Vec::new()));
-        }
-
         let (mut conditions, mut parameters) = self.conditions(ceiling);
         if order.incrementing.is_none() && !suffix.is_empty() {
             // The next query reads only later timestamps, so a LIMIT must not end among the rows of
@@ -654,25 +693,33 @@ impl<'a> NewRows<'a> {
         Ok((self.select(&conditions, suffix), parameters))
     }
 
-    /// Builds the `SELECT` of the rows that meet `conditions`, each followed by its position.
+    /// Builds the `SELECT` of the rows that meet `conditions`, each followed by the columns of
+    /// [`OrderBy::offset_columns`].
     fn select(&self, conditions: &str, suffix: &str) -> String {
+        let Selection { from, instants, .. } = self.selection;
+        let own = instants
+            .as_ref()
+            .map_or("t.*".to_owned(), Instants::select_list);
+        let offset = self.order.offset_columns().join(", ");
         let sorting = self.order.columns().join(", ");
         format!(
-            "SELECT t.*, {sorting} FROM {} t WHERE {conditions} ORDER BY {sorting} {suffix}",
-            self.from
+            "SELECT {own}, {offset} FROM {from} t WHERE {conditions} ORDER BY {sorting} {suffix}"
         )
     }
 }
 
-/// Returns the database's current time in microseconds.
-fn now(database: &Database, driver: &mut dyn Driver) -> Result<i64> {
-    let text = driver
-        .texts("SELECT CURRENT_TIMESTAMP", &[])?
-        .pop()
-        .map(|[text]| text)
-        .unwrap_or_default();
-    columns::epoch_micros(&Cell::Text(text.into()), &database.zone)
-        .ok_or_else(|| Error::failed("The database tells no time."))
+/// Returns the database's current time in microseconds. MySQL's clock is read in `db.timezone`, as
+/// a `DATETIME` is, unless `is_instant` is set.
+fn now(database: &Database, is_instant: bool, driver: &mut dyn Driver) -> Result<i64> {
+    let mut ask = |sql| Ok::<_, Error>(driver.texts(sql, &[])?.pop().unwrap_or_default());
+    let micros = if is_instant && database.dialect == Dialect::MySql {
+        let [seconds] = ask("SELECT UNIX_TIMESTAMP()")?;
+        seconds.parse().ok().map(|seconds: i64| seconds * SECOND)
+    } else {
+        let [text] = ask("SELECT CURRENT_TIMESTAMP")?;
+        columns::epoch_micros(&Cell::Text(text.into()), &database.zone)
+    };
+    micros.ok_or_else(|| Error::failed("The database tells no time."))
 }
 
 /// The SQL expressions for the timestamp and the incrementing column, by which the JDBC source
@@ -680,6 +727,12 @@ fn now(database: &Database, driver: &mut dyn Driver) -> Result<i64> {
 struct OrderBy {
     timestamp: Option<String>,
     incrementing: Option<String>,
+    /// The columns in `timestamp`.
+    timestamp_names: Vec<String>,
+    /// All of them are MySQL's `TIMESTAMP`, so that positions hold instants.
+    counts_instants: bool,
+    /// The session runs under [`FIX_ZONE`].
+    is_zone_fixed: bool,
 }
 
 impl OrderBy {
@@ -687,7 +740,7 @@ impl OrderBy {
     /// timestamp and incrementing columns.
     fn new(settings: &Settings, table: Option<(&TableId, &[TableColumn])>) -> Result<Self> {
         let dialect: Dialect = settings.database.dialect;
-        let expression = |key, names: &[String], by_table: &[(Patterns, Vec<String>)]| {
+        let resolve = |key, names: &[String], by_table: &[(Patterns, Vec<String>)]| {
             let matches = |patterns: &Patterns| {
                 table.is_some_and(|(table, _)| {
                     patterns.matches(&table.to_string())
@@ -701,42 +754,48 @@ impl OrderBy {
                 .map_or(names, |(_, names)| names);
             require(!names.is_empty(), key, "A table has no timestamp column.")?;
 
-            let names = match table {
+            match table {
                 Some((table, columns)) => {
-                    resolve_columns(key, names, table, columns, settings.refuses_nullable)?
+                    resolve_columns(key, names, table, columns, settings.refuses_nullable)
                 }
-                None => names.to_vec(),
-            };
-            let names: Vec<String> = names
-                .iter()
-                .map(|name| format!("t.{}", dialect.quote(name)))
-                .collect();
-            Ok::<_, Error>(if names.len() == 1 {
-                names.concat()
-            } else {
-                format!("COALESCE({})", names.join(", "))
-            })
+                None => Ok(names.to_vec()),
+            }
+        };
+        let expression = |names: &[String]| {
+            let column = |name: &String| format!("t.{}", dialect.quote(name));
+            match names {
+                [] => None,
+                [name] => Some(column(name)),
+                _ => Some(format!(
+                    "COALESCE({})",
+                    Vec::from_iter(names.iter().map(column)).join(", ")
+                )),
+            }
         };
 
-        let timestamp = settings.has_timestamp.then(|| {
-            expression(
+        let timestamp_names = if settings.has_timestamp {
+            resolve(
                 TIMESTAMP,
                 &settings.timestamps,
                 &settings.timestamps_by_table,
-            )
-        });
-        let incrementing = settings.incrementing.as_ref().map(|name| {
-            expression(
+            )?
+        } else {
+            Vec::new()
+        };
+        let incrementing_names = match &settings.incrementing {
+            Some(name) => resolve(
                 INCREMENTING,
                 std::slice::from_ref(name),
                 &settings.incrementing_by_table,
-            )
-        });
+            )?,
+            None => Vec::new(),
+        };
         Ok(Self {
-            timestamp: timestamp
-                .transpose()?
-                .map(|expression| dialect.comparable_timestamp(&expression)),
-            incrementing: incrementing.transpose()?,
+            timestamp: expression(&timestamp_names).map(|sql| dialect.comparable_timestamp(&sql)),
+            incrementing: expression(&incrementing_names),
+            timestamp_names,
+            counts_instants: false,
+            is_zone_fixed: false,
         })
     }
 
@@ -750,13 +809,59 @@ impl OrderBy {
             .collect()
     }
 
+    /// Returns the expressions from which [`Self::position`] reads a position. `is_grouped` says
+    /// that the statement groups its rows by [`Self::columns`].
+    fn position_columns(&self, is_grouped: bool) -> Vec<String> {
+        let mut columns = Vec::from_iter(self.columns().into_iter().map(str::to_owned));
+        if self.counts_instants {
+            let aggregate = if is_grouped { "MIN" } else { "" };
+            // Conditions compare the session's times, so positions must follow those too.
+            columns[0] =
+                instants::to_micros(&format!("CAST({aggregate}({}) AS DATETIME(6))", columns[0]));
+        }
+        columns
+    }
+
+    /// Returns the expressions from which [`Self::offset`] reads an offset: the time that the
+    /// server prints for an instant, and the position.
+    fn offset_columns(&self) -> Vec<String> {
+        let clock = match &self.timestamp {
+            Some(timestamp) if self.counts_instants && self.is_zone_fixed => Some(format!(
+                "CONVERT_TZ({timestamp}, @@session.time_zone, @ottla_zone)"
+            )),
+            Some(timestamp) if self.counts_instants => Some(timestamp.clone()),
+            _ => None,
+        };
+        Vec::from_iter(clock.into_iter().chain(self.position_columns(false)))
+    }
+
+    /// Reads a row's position, and the offset that stores it.
+    fn offset(&self, cells: &[Cell<'_>], settings: &Settings) -> Result<(Position, Offset)> {
+        let (clock, cells) = cells.split_at(usize::from(self.counts_instants));
+        let position = self.position(cells, settings)?;
+        let shift = clock
+            .first()
+            .and_then(|clock| columns::epoch_micros(clock, &settings.database.zone))
+            .zip(position.timestamp)
+            .map(|(timestamp, instant)| timestamp - instant);
+        let offset = Offset {
+            position: position.shifted(shift.unwrap_or(0)),
+            shift,
+        };
+        Ok((position, offset))
+    }
+
     /// Reads the values of a row's timestamp and incrementing columns, which tell the JDBC source
     /// where to resume polling.
     fn position(&self, cells: &[Cell<'_>], settings: &Settings) -> Result<Position> {
         let timestamp = self.timestamp.as_ref().map(|_| {
-            let instant = cells
-                .first()
-                .and_then(|cell| columns::epoch_micros(cell, &settings.database.zone));
+            let instant = cells.first().and_then(|cell| {
+                if self.counts_instants {
+                    cell.integer()
+                } else {
+                    columns::epoch_micros(cell, &settings.database.zone)
+                }
+            });
             instant.ok_or_else(|| {
                 Error::setting(
                     TIMESTAMP,
@@ -818,20 +923,4 @@ fn resolve_columns(
         .into_iter()
         .map(|column| column.name.clone())
         .collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_offset_keeps_the_microseconds_of_a_timestamp() {
-        let position = Position {
-            timestamp: Some(-1_234_567),
-            incrementing: Some(7),
-        };
-        let offset = json!({"incrementing": 7, "timestamp": -1235, "timestamp_nanos": 765_433_000});
-        assert_eq!(serde_json::Value::Object(position.to_offset()), offset);
-        assert_eq!(Position::from_offset(&position.to_offset()), position);
-    }
 }

@@ -204,10 +204,8 @@ impl Ceiling {
         let Some((target, found)) = self.current_ceiling(rows, driver)? else {
             return Ok(None);
         };
-        let columns = rows.order.columns().join(", ");
-        let rest = format!("GROUP BY {columns} ORDER BY {columns} LIMIT {COMPARED_MAX}");
         // Committed rows come first, so that a row deleted meanwhile does not look uncommitted.
-        let committed = query_positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+        let committed = count_positions(rows, target, COMPARED_MAX, driver)?;
         let may_lack_rows = match rows.end.zip(target.timestamp) {
             Some((end, last)) => end.saturating_sub(last) <= STATEMENT_WAIT.as_micros() as i64,
             None => {
@@ -222,7 +220,7 @@ impl Ceiling {
 
         if !may_lack_rows || found.elapsed() >= STATEMENT_WAIT {
             begin_dirty_read(driver)?;
-            let written = query_positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+            let written = count_positions(rows, target, COMPARED_MAX, driver)?;
             driver.run("COMMIT")?;
             let last_committed = written
                 .iter()
@@ -256,7 +254,7 @@ impl Ceiling {
                 "ORDER BY {} DESC LIMIT 1",
                 rows.order.columns().join(" DESC, ")
             );
-            let last = query_positions(rows, "1", None, &rest, driver)?.pop_last();
+            let last = query_positions(rows, false, None, &rest, driver)?.pop_last();
             self.target =
                 last.map(|(last, _)| (before_current_tick(last, rows.end), Instant::now()));
         }
@@ -286,21 +284,34 @@ fn before_current_tick(last: Position, end: Option<i64>) -> Position {
     }
 }
 
-/// Queries the positions, meaning the timestamp or incrementing column values, of the new rows up
-/// to `ceiling`. Each maps to the value of the SQL expression `count`. `rest` is trailing SQL, such
-/// as `ORDER BY`.
-pub(super) fn query_positions(
+/// Counts the new rows at each of their first `limit` positions, up to `ceiling`.
+pub(super) fn count_positions(
     rows: &NewRows<'_>,
-    count: &str,
+    ceiling: Position,
+    limit: usize,
+    driver: &mut dyn Driver,
+) -> Result<BTreeMap<Position, i64>> {
+    let columns = rows.order.columns().join(", ");
+    let rest = format!("GROUP BY {columns} ORDER BY {columns} LIMIT {limit}");
+    query_positions(rows, true, Some(ceiling), &rest, driver)
+}
+
+/// Queries the positions, meaning the timestamp or incrementing column values, of the new rows up
+/// to `ceiling`. Each maps to its number of rows. `rest` is trailing SQL, such as `ORDER BY`, and
+/// `is_grouped` says whether it groups the rows.
+fn query_positions(
+    rows: &NewRows<'_>,
+    is_grouped: bool,
     ceiling: Option<Position>,
     rest: &str,
     driver: &mut dyn Driver,
 ) -> Result<BTreeMap<Position, i64>> {
     let (conditions, parameters) = rows.conditions(ceiling);
-    let columns = rows.order.columns().join(", ");
+    let count = if is_grouped { "COUNT(*)" } else { "1" };
+    let columns = rows.order.position_columns(is_grouped).join(", ");
     let sql = format!(
         "SELECT {count}, {columns} FROM {} t WHERE {conditions} {rest}",
-        rows.from
+        rows.selection.from
     );
     let mut found = Vec::new();
     let mut failure = Ok(());

@@ -13,8 +13,13 @@ const POSTGRES_WRITES: &str = "SELECT pg_catalog.sum(pg_catalog.pg_stat_get_tupl
     pg_catalog.sum(pg_catalog.pg_stat_get_tuples_deleted(id))
     FROM pg_catalog.unnest($1::pg_catalog.oid[]) id";
 /// The time has whole seconds, so the result changes once more when that second is over.
-const MYSQL_LAST_WRITE: &str = "SELECT update_time, update_time < NOW() - INTERVAL 1 SECOND
+const MYSQL_LAST_WRITE: &str =
+    "SELECT update_time, update_time < NOW() - INTERVAL 1 SECOND, table_type
     FROM information_schema.tables WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?";
+/// A view or a query has no time of its own, so any table of its database counts.
+const MYSQL_ANY_WRITE: &str =
+    "SELECT MAX(update_time), MAX(update_time) < NOW() - INTERVAL 1 SECOND
+    FROM information_schema.tables WHERE table_schema = COALESCE(?, DATABASE())";
 /// It changes with each commit of another connection, to any table.
 const SQLITE_VERSION: &str = "PRAGMA data_version";
 
@@ -73,16 +78,16 @@ impl Changes {
                 &[Cell::Text(self.relations.as_str().into())],
             ),
             (Dialect::MySql, Some(table)) => {
-                let schema = table
-                    .schema
-                    .as_deref()
-                    .map_or(Cell::Null, |schema| Cell::Text(schema.into()));
-                driver.texts(
-                    MYSQL_LAST_WRITE,
-                    &[schema, Cell::Text(table.name.as_str().into())],
-                )
+                let name = Cell::Text(table.name.as_str().into());
+                let account = driver.texts(MYSQL_LAST_WRITE, &[table.schema_cell(), name])?;
+                match &account[..] {
+                    [[_, _, kind]] if kind == "VIEW" => {
+                        driver.texts(MYSQL_ANY_WRITE, &[table.schema_cell()])
+                    }
+                    _ => Ok(account),
+                }
             }
-            (Dialect::MySql, None) => Ok(Vec::new()),
+            (Dialect::MySql, None) => driver.texts(MYSQL_ANY_WRITE, &[Cell::Null]),
             (Dialect::Sqlite, _) => driver.texts(SQLITE_VERSION, &[]),
         }
     }
@@ -92,7 +97,7 @@ impl Changes {
 fn find_relations(rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<String> {
     driver.run("BEGIN")?;
     let found = driver
-        .run(&format!("SELECT FROM {} t LIMIT 0", rows.from))
+        .run(&format!("SELECT FROM {} t LIMIT 0", rows.selection.from))
         .and_then(|()| driver.run(RESTRICT_PATH))
         .and_then(|()| driver.texts::<1>(RELATIONS, &[]));
     let relations = match found {

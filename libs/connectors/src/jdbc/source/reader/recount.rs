@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use ottla_connect_api::{Error, Result};
 
-use super::ceiling::query_positions;
+use super::ceiling::count_positions;
 use super::changes::Changes;
 use super::{NewRows, Position};
 use crate::jdbc::driver::Driver;
@@ -57,7 +57,12 @@ pub(super) struct Findings {
 }
 
 impl Recount {
-    pub(super) fn new(floor: Position, start: Position) -> Self {
+    /// Begins the tallies of a task at `start`. Without a `floor`, no earlier row was ever wanted.
+    pub(super) fn starting(floor: Option<Position>, start: Position) -> Self {
+        Self::new(floor.map_or(start, |floor| floor.min(start)), start)
+    }
+
+    fn new(floor: Position, start: Position) -> Self {
         Self {
             floor,
             start,
@@ -140,7 +145,7 @@ impl Recount {
 
         self.needs_pass |= self.changes.has_changed(rows, driver)?;
         if !self.needs_pass {
-            self.due = now + PASS_PAUSE;
+            self.due = now + PASS_PAUSE.max(now.elapsed() * TIME_PARTS);
         }
         Ok(self.needs_pass)
     }
@@ -156,9 +161,7 @@ impl Recount {
         }
 
         let (after, end) = self.pass.unwrap_or((self.floor, rows.after));
-        let columns = rows.order.columns().join(", ");
-        let rest = format!("GROUP BY {columns} ORDER BY {columns} LIMIT {STEP_POSITIONS_MAX}");
-        let counts = query_positions(&rows.rewound(after), "COUNT(*)", Some(end), &rest, driver)?;
+        let counts = count_positions(&rows.rewound(after), end, STEP_POSITIONS_MAX, driver)?;
         self.pass = None;
 
         for (position, count) in counts

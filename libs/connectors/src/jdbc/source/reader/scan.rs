@@ -6,7 +6,7 @@ use std::sync::mpsc::SyncSender;
 use ottla_connect_api::{Error, Record, Result, SourceOffset, SourceRecord};
 use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
-use super::{OrderBy, Position, Reader, Settings};
+use super::{Instants, Offset, OrderBy, Position, Reader, Settings};
 use crate::database::POLL_BYTES_MAX;
 use crate::jdbc::driver::{Cell, ResultColumn, SqlType, TableColumn, find_column};
 
@@ -16,6 +16,7 @@ pub(super) struct Scan<'a> {
     pub(super) reader: &'a mut Reader,
     pub(super) settings: &'a Settings,
     pub(super) order: &'a OrderBy,
+    pub(super) instants: Option<&'a Instants>,
     pub(super) described: &'a [TableColumn],
     pub(super) polls: &'a SyncSender<Vec<SourceRecord>>,
     /// The rows lie behind the reader's position, which stays as it is.
@@ -29,6 +30,8 @@ pub(super) struct Scan<'a> {
     pub(super) bytes: usize,
     /// The position of the last row.
     pub(super) last: Position,
+    /// The offset that stores that position.
+    pub(super) last_offset: Offset,
 }
 
 impl Scan<'_> {
@@ -36,20 +39,20 @@ impl Scan<'_> {
     /// sent off first.
     pub(super) fn add_row(&mut self, columns: &[ResultColumn], cells: &[Cell<'_>]) -> Result<()> {
         let extra = usize::from(self.order.timestamp.is_some())
-            + usize::from(self.order.incrementing.is_some());
+            + usize::from(self.order.incrementing.is_some())
+            + usize::from(self.order.counts_instants);
         let (own, order) = cells.split_at(cells.len().saturating_sub(extra));
-        let position = self.order.position(order, self.settings)?;
+        let marked = self.instants.map(|instants| instants.mark(own));
+        let own = marked.as_deref().unwrap_or(own);
+        let (position, offset) = self.order.offset(order, self.settings)?;
         if self.records.len() >= self.settings.poll_rows_max || self.bytes >= POLL_BYTES_MAX {
             // A restart reads only later timestamps, so one counts once all its rows are read.
-            self.send_batch(if position == self.last {
-                self.reader.position
-            } else {
-                self.last
-            })?;
+            self.send_batch(position != self.last)?;
         }
 
         self.positions.push(position);
         self.last = position;
+        self.last_offset = offset;
         if self.shape.is_none() {
             self.shape = Some(self.schema_and_types(&columns[..own.len().min(columns.len())])?);
         }
@@ -133,22 +136,18 @@ impl Scan<'_> {
         ))
     }
 
-    /// Sends the buffered records to the task as one batch, and advances the source offset to
-    /// `position`. All rows up to it must be in this batch or an earlier one.
-    pub(super) fn send_batch(&mut self, position: Position) -> Result<()> {
-        let position = if self.is_behind {
-            self.reader.position
-        } else {
-            position
-        };
+    /// Sends the buffered records to the task as one batch. If `is_complete` says that no further
+    /// row has the last row's position, advances the source offset to it.
+    pub(super) fn send_batch(&mut self, is_complete: bool) -> Result<()> {
+        let advances = is_complete && !self.is_behind && self.last != self.reader.position;
         let mut records = mem::take(&mut self.records);
 
         if let Some(last) = records.last_mut() {
             let offset = SourceOffset {
                 partition: self.reader.partition.clone(),
-                offset: Some(position.to_offset()),
+                offset: Some(self.last_offset.to_fields()),
             };
-            last.source_offset = (position != self.reader.position).then_some(offset);
+            last.source_offset = advances.then_some(offset);
             self.polls
                 .send(records)
                 .map_err(|_| Error::failed("The task has stopped."))?;
@@ -157,7 +156,10 @@ impl Scan<'_> {
         for sent in self.positions.drain(..) {
             self.reader.recount.add_sent(sent, self.is_behind);
         }
-        self.reader.position = position;
+        if advances {
+            self.reader.position = self.last;
+            self.reader.offset = self.last_offset;
+        }
         self.bytes = 0;
         Ok(())
     }
