@@ -1,5 +1,6 @@
 //! `JdbcSinkConnector`. Each call of `put` is one transaction.
 
+mod altering;
 mod cells;
 mod exact;
 mod layout;
@@ -23,7 +24,9 @@ use self::exact::ExactWriter;
 pub(crate) use self::exact::{CopyState, ExistingTable};
 use self::layout::{Layout, Operation, Settings};
 use self::tables::Tables;
-use super::driver::{Cell, Driver};
+use self::widening::Alteration;
+use super::driver::{Cell, Driver, TypeCategory};
+use super::mysql::{FIX_ZONE, RESTORE_ZONE};
 use super::{Database, Dialect};
 use crate::capture::exact::{ID_KEY, KEY as EXACT};
 use crate::database::{self, Cause, DatabaseError};
@@ -35,11 +38,9 @@ const STATEMENT_PARAMETERS_MAX: usize = 32_766;
 /// Well below MySQL's `max_allowed_packet`. A larger row has a statement of its own.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// PostgreSQL's and MySQL's errors for a NOT NULL column that gets no value.
-const MISSING_VALUE: [&str; 2] = ["23502", "1364"];
-
-/// With its present offset as its zone, a session of MySQL has no hour that occurs twice.
-const FIX_ZONE: &str = "SET @ottla_zone = @@session.time_zone, time_zone = CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), \
-                        TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
+const MISSING_VALUE: [&str; 3] = ["23502", "1364", "1423"];
+/// MySQL's error for an upsert that has met the row of another key.
+const OTHER_ROW: &str = "1242";
 
 /// The JDBC sink connector, which writes Kafka records to database tables.
 pub(crate) struct JdbcSink;
@@ -163,11 +164,12 @@ impl Connector for JdbcSink {
             return ExactWriter::start(database, config.string(ID_KEY), context).map(Task::sink);
         }
 
-        let mut driver = database.connect(true, context)?;
+        let tables = Tables::new(database, settings, context.clone());
+        let mut driver = tables.connect()?;
         driver.warn_of_open_schemas()?;
         Ok(Task::sink(Writer {
             driver: Some(driver),
-            tables: Tables::new(database, settings, context.clone()),
+            tables,
             topics: BTreeSet::new(),
             rows_max: (config.int("batch.size") as usize).clamp(1, STATEMENT_ROWS_MAX),
             retries_max: config.int("max.retries"),
@@ -209,6 +211,8 @@ struct BatchProblems<'a> {
     rounded: Vec<String>,
     /// Records that could change no row.
     missed: u64,
+    /// A column must be altered before the batch is written again.
+    alteration: Option<Alteration>,
 }
 
 impl BatchProblems<'_> {
@@ -216,6 +220,11 @@ impl BatchProblems<'_> {
     /// are not tolerated.
     fn is_fatal(&self) -> bool {
         !self.are_tolerated && !self.records.is_empty()
+    }
+
+    /// Tells whether the batch's transaction must be rolled back.
+    fn is_abandoned(&self) -> bool {
+        self.is_fatal() || self.alteration.is_some()
     }
 }
 
@@ -267,7 +276,7 @@ impl Writer {
         let mut driver = self
             .driver
             .take()
-            .map_or_else(|| self.tables.database().connect(true, &self.context), Ok)?;
+            .map_or_else(|| self.tables.connect(), Ok)?;
         // Tables are changed first: in MySQL that would commit a transaction.
         let (mut rows, mut refusals) = self.convert_records(&mut *driver, records)?;
         // A refusal may be that of a column which was widened since.
@@ -287,15 +296,7 @@ impl Writer {
             return Ok(refusals);
         }
 
-        let has_instants = self.tables.database().dialect == Dialect::MySql
-            && rows
-                .iter()
-                .flat_map(|row| &row.layout.columns)
-                .any(|column| cells::targets_mysql_timestamp(&column.schema, column.target.kind));
-        if has_instants {
-            driver.run(FIX_ZONE)?;
-        }
-
+        let has_instants = fix_zone(&mut *driver, &rows)?;
         driver.run("BEGIN")?;
         match self
             .send(&mut *driver, &rows)
@@ -306,16 +307,25 @@ impl Writer {
             Err(_) => {
                 // Some errors have ended the transaction already.
                 let _ = driver.run("ROLLBACK");
+                if has_instants {
+                    driver.run(RESTORE_ZONE)?;
+                }
                 self.tables.clear_layouts();
                 self.tables.widen(&mut *driver, records)?;
-                refusals = self.write_isolating_errors(&mut *driver, records)?;
+                return self.write_isolating_errors(driver, records);
             }
         }
 
-        // The rows are committed, so a failure here must not repeat them.
-        self.driver =
-            (!has_instants || driver.run("SET time_zone = @ottla_zone").is_ok()).then_some(driver);
+        self.keep(driver, has_instants);
         Ok(refusals)
+    }
+
+    /// Keeps the connection for the next batch, with its own zone if [`fix_zone`] has changed it.
+    fn keep(&mut self, mut driver: Box<dyn Driver>, is_zone_fixed: bool) {
+        // The rows are committed, so a failure here must not repeat them.
+        if !is_zone_fixed || driver.run(RESTORE_ZONE).is_ok() {
+            self.driver = Some(driver);
+        }
     }
 
     /// Commits the transaction that wrote `rows`. On PostgreSQL, fails if a target table's columns
@@ -357,38 +367,53 @@ impl Writer {
 
     /// Retries a failed batch, bisecting it to find and return the records that the database
     /// refuses. The other records are committed, unless a refusal must fail the task, in which case
-    /// all are rolled back.
+    /// all are rolled back. If a column has to take nulls, it is altered and the batch begins anew.
     fn write_isolating_errors<'a>(
         &mut self,
-        driver: &mut dyn Driver,
+        mut driver: Box<dyn Driver>,
         records: &'a [SinkRecord],
     ) -> Result<BatchProblems<'a>> {
-        let (rows, mut refusals) = self.convert_records(driver, records)?;
-        driver.run("BEGIN")?;
-        if self.tables.database().dialect == Dialect::Postgres {
-            driver.run("SET CONSTRAINTS ALL IMMEDIATE")?;
-        }
-        for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
-            self.bisect(driver, rows, &mut refusals)?;
-        }
+        let mut tried = Vec::new();
+        loop {
+            let (rows, mut refusals) = self.convert_records(&mut *driver, records)?;
+            let has_instants = fix_zone(&mut *driver, &rows)?;
+            driver.run("BEGIN")?;
+            if self.tables.database().dialect == Dialect::Postgres {
+                driver.run("SET CONSTRAINTS ALL IMMEDIATE")?;
+            }
+            for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
+                self.bisect(&mut *driver, rows, &tried, &mut refusals)?;
+            }
 
-        driver.run(if refusals.is_fatal() {
-            "ROLLBACK"
-        } else {
-            "COMMIT"
-        })?;
-        Ok(refusals)
+            driver.run(if refusals.is_abandoned() {
+                "ROLLBACK"
+            } else {
+                "COMMIT"
+            })?;
+            let Some(alteration) = refusals.alteration.take() else {
+                self.keep(driver, has_instants);
+                return Ok(refusals);
+            };
+
+            if has_instants {
+                driver.run(RESTORE_ZONE)?;
+            }
+            self.tables.alter(&mut *driver, &alteration)?;
+            tried.push(alteration);
+        }
     }
 
     /// Writes `rows`, and collects in `refusals` those that the database rejects. After a data
-    /// error, rolls back to a savepoint and retries each half separately.
+    /// error, rolls back to a savepoint and retries each half separately. It asks for no
+    /// alteration that was `tried` already.
     fn bisect<'a>(
         &self,
         driver: &mut dyn Driver,
         rows: &[Row<'a>],
+        tried: &[Alteration],
         refusals: &mut BatchProblems<'a>,
     ) -> database::Result<()> {
-        if refusals.is_fatal() {
+        if refusals.is_abandoned() {
             return Ok(());
         }
         let Some(first) = rows.first() else {
@@ -405,23 +430,22 @@ impl Writer {
             return Ok(());
         };
 
-        let error: DatabaseError = error.within(format_args!(
-            "Cannot write to the table {}",
-            first.layout.table
-        ));
-        let is_key = |column: &layout::Column| {
-            column.is_key
-                && error
-                    .to_string()
-                    .contains(&format!("Column '{}' cannot be null", column.name))
-        };
-        let is_duplicate =
-            first.layout.operation == Operation::Upsert && first.layout.columns.iter().any(is_key);
-        let error = if is_duplicate {
-            error.within("The key is null, or another row has one of the record's unique values")
+        let alteration = self.tables.relaxation(&first.layout, first.record, &error);
+        refusals.alteration = alteration.filter(|alteration| !tried.contains(alteration));
+        if refusals.alteration.is_some() {
+            return Ok(());
+        }
+
+        let error = if first.layout.operation == Operation::Upsert && error.code == OTHER_ROW {
+            let text = "A row with another key has one of the record's unique values.";
+            DatabaseError::new(Cause::Data, text)
         } else {
             error
         };
+        let error = error.within(format_args!(
+            "Cannot write to the table {}",
+            first.layout.table
+        ));
 
         // No record of this schema has the column, so the table is at fault.
         let lacks_column = MISSING_VALUE.contains(&&*error.code)
@@ -444,8 +468,8 @@ impl Writer {
         }
 
         let (earlier, later) = rows.split_at(rows.len() / 2);
-        self.bisect(driver, earlier, refusals)?;
-        self.bisect(driver, later, refusals)
+        self.bisect(driver, earlier, tried, refusals)?;
+        self.bisect(driver, later, tried, refusals)
     }
 
     /// Converts records to rows, and collects the records that cannot be converted.
@@ -459,6 +483,7 @@ impl Writer {
             records: Vec::new(),
             rounded: Vec::new(),
             missed: 0,
+            alteration: None,
             are_tolerated: self.context.tolerates_errors(),
         };
 
@@ -505,7 +530,10 @@ impl Writer {
             let statement;
             (statement, rows) = rows.split_at(1 << self.statement_row_count(first, rows).ilog2());
             let sql = first.layout.statement(statement.len());
-            driver.write(&sql, &mut statement.iter().flat_map(|row| &row.cells))?;
+            let mut parameters = statement
+                .iter()
+                .flat_map(|row| row.layout.parameters(&row.cells));
+            driver.write(&sql, &mut parameters)?;
         }
         Ok(())
     }
@@ -515,8 +543,9 @@ impl Writer {
     fn statement_row_count(&self, first: &Row<'_>, rows: &[Row<'_>]) -> usize {
         let layout = &first.layout;
         let count_max = if layout.takes_many_rows() {
+            let parameters = layout.parameters(&first.cells).count();
             self.rows_max
-                .min(STATEMENT_PARAMETERS_MAX / first.cells.len().max(1))
+                .min(STATEMENT_PARAMETERS_MAX / parameters.max(1))
         } else {
             1
         };
@@ -534,4 +563,17 @@ impl Writer {
         };
         rows.iter().take(count_max).take_while(fits).count().max(1)
     }
+}
+
+/// Fixes the session's zone if one of the rows has a `TIMESTAMP` of MySQL, and returns whether it
+/// has done so.
+fn fix_zone(driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<bool> {
+    let has_instants = rows
+        .iter()
+        .flat_map(|row| &row.layout.columns)
+        .any(|column| matches!(column.target.kind, TypeCategory::Instant(_)));
+    if has_instants {
+        driver.run(FIX_ZONE)?;
+    }
+    Ok(has_instants)
 }

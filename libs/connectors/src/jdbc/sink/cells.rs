@@ -4,14 +4,14 @@ use ottla_connect_api::Error;
 use ottla_schema::json::{Json, Mapping};
 use ottla_schema::time_pattern::Zone;
 use ottla_schema::topic::to_json;
-use ottla_schema::{Logical, Schema, Value, decimal, java};
+use ottla_schema::{Schema, Value, decimal, java};
 
 use super::layout::Column;
 use super::structs::INFERRED;
 use crate::calendar::{self, DAY, ParsedTime};
 use crate::capture::VARIABLE_SCALE_DECIMAL;
 use crate::jdbc::dialect::JSON;
-use crate::jdbc::driver::{Cell, TypeCategory};
+use crate::jdbc::driver::{Cell, TableColumn, TypeCategory};
 use crate::jdbc::{Database, Dialect};
 
 /// Converts a Connect value to an SQL parameter for its column, or returns `None` if the column
@@ -59,11 +59,13 @@ fn element<'a>(
     kind: TypeCategory,
     database: &Database,
 ) -> Option<Cell<'a>> {
-    let zone = if targets_mysql_timestamp(schema, kind) {
-        &Zone::UTC
-    } else {
-        &database.zone
-    };
+    if let TypeCategory::Instant(_) = kind
+        && let Some(micros) = instant(value)
+    {
+        return Some(Cell::Integer(micros));
+    }
+
+    let zone = &database.zone;
     if let Some(cell) = kind
         .is_temporal()
         .then(|| debezium_temporal(value, schema, database.dialect, zone))
@@ -182,12 +184,53 @@ pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Tells whether a timestamp field is written to a MySQL `TIMESTAMP` column. Its values are then
-/// sent in UTC, and the SQL statement converts them to the session's time zone.
-pub(super) fn targets_mysql_timestamp(schema: &Schema, kind: TypeCategory) -> bool {
-    matches!(kind, TypeCategory::Instant(_))
-        && (schema.logical() == Some(Logical::Timestamp)
-            || schema.name() == Some("io.debezium.time.ZonedTimestamp"))
+/// Returns the microseconds since 1970 of a timestamp, or of text with a UTC offset. In this form
+/// an instant is written to MySQL's `TIMESTAMP`, which takes no other number.
+fn instant(value: &Value) -> Option<i64> {
+    if let Value::Timestamp(millis) = value {
+        return Some(millis.saturating_mul(1000));
+    }
+    let time = ParsedTime::parse_timestamp(value.as_str()?)?;
+    time.offset.map(|_| time.instant(&Zone::UTC))
+}
+
+/// Converts the value of a key to the kind of its MySQL column. The server compares a number with
+/// text as floats, so that 7 would find `'007'`, and `'x'` the number 0. Returns `None` if no row
+/// can have the key.
+pub(super) fn to_mysql_key<'a>(cell: Cell<'a>, column: &TableColumn) -> Option<Cell<'a>> {
+    let is_number = column.base_type() == "year"
+        || matches!(
+            column.kind,
+            TypeCategory::Exact(_) | TypeCategory::Float32 | TypeCategory::Float64
+        );
+    let is_string = ["char", "text", "binary", "blob"]
+        .iter()
+        .any(|end| column.base_type().ends_with(end));
+
+    match &cell {
+        Cell::Integer(_) | Cell::Float(_) if is_string => {
+            Some(Cell::Text(cell.text()?.into_owned().into()))
+        }
+        Cell::Text(_) | Cell::Bytes(_) if is_number => {
+            let is_number = decimal::parse(cell.text()?.trim()).is_ok();
+            is_number.then_some(cell)
+        }
+        Cell::Text(text) if column.kind == TypeCategory::Bits => bits(text.as_bytes()),
+        Cell::Bytes(bytes) if column.kind == TypeCategory::Bits => bits(bytes),
+        _ => Some(cell),
+    }
+}
+
+/// Reads the bytes of a `BIT` value, highest first, as the number that MySQL compares.
+fn bits(bytes: &[u8]) -> Option<Cell<'static>> {
+    let append = |number: i64, byte: &u8| number.checked_mul(256)?.checked_add((*byte).into());
+    bytes.iter().try_fold(0, append).map(Cell::Integer)
+}
+
+/// Tells whether the value has more characters than its `varchar` column.
+pub(super) fn is_too_long(cell: &Cell<'_>, column: &TableColumn) -> bool {
+    let length = column.varchar_length().zip(cell.text());
+    length.is_some_and(|(length, text)| text.chars().count() > length)
 }
 
 /// Tells whether storing `value` in `column` would lose precision, which no database reports as an
@@ -235,7 +278,7 @@ pub(super) fn would_be_rounded(value: &Value, cell: &Cell<'_>, column: &Column) 
         (TypeCategory::Money(_), _) if value.as_str().is_some() => false,
         (TypeCategory::Exact(scale), Cell::Text(text))
             if text.contains(['e', 'E'])
-                && let Ok(number) = decimal::parse(text) =>
+                && let Ok(number) = decimal::parse(text.trim()) =>
         {
             decimal::rescale(&number, scale).is_err()
         }
@@ -263,6 +306,9 @@ pub(super) fn would_be_rounded(value: &Value, cell: &Cell<'_>, column: &Column) 
         }
         (TypeCategory::Date, Cell::Text(text)) => {
             ParsedTime::parse_timestamp(text).is_some_and(|time| time.local % DAY != 0)
+        }
+        (TypeCategory::Instant(digits), Cell::Integer(micros)) => {
+            micros % 10_i64.pow(6 - digits) != 0
         }
         (TypeCategory::Clock(digits) | TypeCategory::Instant(digits), _) => match value.as_i64() {
             Some(number) if unit() > digits => {

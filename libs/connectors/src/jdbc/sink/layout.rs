@@ -16,6 +16,10 @@ use crate::jdbc::driver::{Cell, TableColumn, TypeCategory};
 use crate::jdbc::{Database, require};
 
 const KAFKA_KEY: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
+/// The value for MySQL's `TIMESTAMP` in a session whose zone is fixed. One of its three parameters
+/// is given: an instant, a time of the session's own zone, or the zero date.
+const MYSQL_TIMESTAMP: &str = "COALESCE(TIMESTAMP '1970-01-01 00:00:00' + INTERVAL @ottla_offset SECOND \
+    + INTERVAL CAST(? AS SIGNED) MICROSECOND, CONVERT_TZ(?, @ottla_zone, @@session.time_zone), ?)";
 
 /// The JDBC sink's settings that map records to tables, columns and statements, such as
 /// `insert.mode`, `pk.mode` and `auto.create`.
@@ -145,6 +149,11 @@ impl Settings {
                 "The record has no value, and deletes are not enabled.",
             )),
         }
+    }
+
+    /// Tells whether records are written with `insert.mode=upsert`.
+    pub(super) fn upserts(&self) -> bool {
+        self.operation == Operation::Upsert
     }
 
     /// Returns whether a field with Debezium's placeholder for an unchanged value is left out of
@@ -381,11 +390,38 @@ impl Column {
             TypeCategory::Money(_) if self.schema.kind() != Type::String => {
                 place + "::numeric::money"
             }
-            kind if cells::targets_mysql_timestamp(&self.schema, kind) => {
-                format!("CONVERT_TZ({place}, '+00:00', @@session.time_zone)")
+            TypeCategory::Instant(_) => MYSQL_TIMESTAMP.to_owned(),
+            _ => place,
+        }
+    }
+
+    /// Returns the SQL for the parameter with which a condition compares the column.
+    fn operand(&self, dialect: Dialect, number: usize) -> String {
+        let place = self.placeholder(dialect, number);
+        match self.target.kind {
+            // MySQL would compare text as a float, which several large keys share.
+            TypeCategory::Exact(scale) if dialect == Dialect::MySql => {
+                format!("CAST({place} AS DECIMAL(65, {scale}))")
             }
             _ => place,
         }
+    }
+
+    /// Returns the parameters that the column's placeholder takes for the value `cell`.
+    fn parameters<'c, 'a>(
+        &self,
+        cell: &'c Cell<'a>,
+    ) -> impl Iterator<Item = &'c Cell<'a>> + use<'c, 'a> {
+        const NULL: &Cell<'static> = &Cell::Null;
+        let (given, count) = match (self.target.kind, cell) {
+            (TypeCategory::Instant(_), Cell::Integer(_)) => (0, 3),
+            (TypeCategory::Instant(_), Cell::Text(text)) if text.starts_with("0000-00-00") => {
+                (2, 3)
+            }
+            (TypeCategory::Instant(_), _) => (1, 3),
+            _ => (0, 1),
+        };
+        (0..count).map(move |place| if place == given { cell } else { NULL })
     }
 
     /// Tells whether the two columns come from different fields of the same struct, the record's
@@ -401,7 +437,7 @@ impl Column {
     /// Returns the SQL condition that the column equals the parameter `number`.
     fn equals(&self, dialect: Dialect, number: usize) -> String {
         let name = dialect.quote(&self.name);
-        let place = self.placeholder(dialect, number);
+        let place = self.operand(dialect, number);
         match &self.extension {
             // No overload fits better than the operator for exactly these types.
             Some([schema, kind]) => format!("{name}::{kind} OPERATOR({schema}.=) {place}::{kind}"),
@@ -469,62 +505,118 @@ impl Layout {
         }
     }
 
-    /// Converts a record to the parameters of this layout's SQL statement. Appends to `rounded` the
-    /// name of each column that would round its value.
+    /// Converts a record to a value for each column. Appends to `rounded` the name of each column
+    /// that would round its value.
     pub(super) fn cells<'a>(
         &self,
         record: &'a SinkRecord,
         database: &Database,
         rounded: &mut Vec<String>,
     ) -> Result<Vec<Cell<'a>>> {
+        let checked = |column: &Column| {
+            let (value, cell) = self.cell(column, record, database)?;
+            let name = || {
+                format!(
+                    "{}.{} ({})",
+                    self.table, column.name, column.target.type_name
+                )
+            };
+            if cells::would_be_rounded(value, &cell, column)
+                || self.refuses_rounding && cells::loses_zeros(value, column)
+            {
+                if self.refuses_rounding
+                    || column.is_key
+                    || column.target.kind == TypeCategory::Exact(0)
+                {
+                    return Err(Error::record(format!(
+                        "The column {} would round a value. Widen it with ALTER TABLE.",
+                        name()
+                    )));
+                }
+                rounded.push(name());
+            }
+
+            // The servers silently cut trailing spaces that do not fit, which leaves another key.
+            let stores_key = column.is_key && self.operation == Operation::Upsert;
+            if stores_key
+                && self.dialect != Dialect::Sqlite
+                && cells::is_too_long(&cell, &column.target)
+            {
+                return Err(Error::record(format!(
+                    "The key is too long for the column {}. Widen it with ALTER TABLE.",
+                    name()
+                )));
+            }
+            self.identify(column, cell)
+        };
+        self.columns.iter().map(checked).collect()
+    }
+
+    /// Returns the part of a record that is written to `column`, and its conversion for the
+    /// database.
+    pub(super) fn cell<'a>(
+        &self,
+        column: &Column,
+        record: &'a SinkRecord,
+        database: &Database,
+    ) -> Result<(&'a Value, Cell<'a>)> {
         let field = |value: &'a Value, index| match value {
             Value::Struct(values) => values
                 .get(index)
                 .ok_or_else(|| Error::record("A struct does not fit its schema.")),
             _ => Err(missing_key_error()),
         };
-        let cell = |column: &Column| {
-            let value = match column.source {
-                Source::Topic => return Ok(Cell::Text((*record.topic).into())),
-                Source::Partition => {
-                    return Ok(Cell::Integer(record.partition.unwrap_or_default().into()));
-                }
-                Source::Offset => return Ok(Cell::Integer(record.original_offset)),
-                Source::Key if record.key.value.is_null() => return Err(missing_key_error()),
-                Source::Key => &record.key.value,
-                Source::KeyField(index) => field(&record.key.value, index)?,
-                Source::ValueField(index) => field(&record.value.value, index)?,
-            };
-            let takes_default =
-                value.is_null() && (self.replaces_nulls || !column.schema.is_optional());
-            let cell = match column.schema.default_value() {
-                Some(default) if takes_default => {
-                    cells::from_value(default, column, database).map(Cell::into_owned)
-                }
-                _ => cells::from_value(value, column, database),
-            };
-
-            let cell = cell.ok_or_else(|| cells::unsupported_value_error(column))?;
-            if cells::would_be_rounded(value, &cell, column)
-                || self.refuses_rounding && cells::loses_zeros(value, column)
-            {
-                let name = format!(
-                    "{}.{} ({})",
-                    self.table, column.name, column.target.type_name
-                );
-                if self.refuses_rounding
-                    || column.is_key
-                    || column.target.kind == TypeCategory::Exact(0)
-                {
-                    return Err(Error::record(format!(
-                        "The column {name} would round a value. Widen it with ALTER TABLE."
-                    )));
-                }
-                rounded.push(name);
+        let value = match column.source {
+            Source::Topic => return Ok((&Value::Null, Cell::Text((*record.topic).into()))),
+            Source::Partition => {
+                let partition = record.partition.unwrap_or_default();
+                return Ok((&Value::Null, Cell::Integer(partition.into())));
             }
-            Ok(cell)
+            Source::Offset => return Ok((&Value::Null, Cell::Integer(record.original_offset))),
+            Source::Key if record.key.value.is_null() => return Err(missing_key_error()),
+            Source::Key => &record.key.value,
+            Source::KeyField(index) => field(&record.key.value, index)?,
+            Source::ValueField(index) => field(&record.value.value, index)?,
         };
-        self.columns.iter().map(cell).collect()
+
+        let takes_default =
+            value.is_null() && (self.replaces_nulls || !column.schema.is_optional());
+        let cell = match column.schema.default_value() {
+            Some(default) if takes_default => {
+                cells::from_value(default, column, database).map(Cell::into_owned)
+            }
+            _ => cells::from_value(value, column, database),
+        };
+        Ok((
+            value,
+            cell.ok_or_else(|| cells::unsupported_value_error(column))?,
+        ))
+    }
+
+    /// Adapts a value so that MySQL finds and stores the row of the record's own key.
+    fn identify<'a>(&self, column: &Column, cell: Cell<'a>) -> Result<Cell<'a>> {
+        if self.dialect != Dialect::MySql {
+            return Ok(cell);
+        }
+        if column.is_key {
+            return cells::to_mysql_key(cell, &column.target)
+                .ok_or_else(|| cells::unsupported_value_error(column));
+        }
+
+        // The session of an upsert takes 0 as a key. In other columns it still asks for a number.
+        let asks_for_number = self.operation == Operation::Upsert
+            && column.target.is_auto_increment
+            && cell.integer() == Some(0);
+        Ok(if asks_for_number { Cell::Null } else { cell })
+    }
+
+    /// Returns the parameters of one row in this layout's statements.
+    pub(super) fn parameters<'c, 'a>(
+        &'c self,
+        cells: &'c [Cell<'a>],
+    ) -> impl Iterator<Item = &'c Cell<'a>> {
+        let pairs = self.columns.iter().zip(cells);
+        pairs.flat_map(|(column, cell)| column.parameters(cell))
     }
 
     /// Hashes the values of a row's key columns.
@@ -572,29 +664,6 @@ impl Layout {
             .entry(rows)
             .or_insert_with(sql)
             .clone()
-    }
-
-    /// Returns an SQL assignment that stops a MySQL upsert from overwriting a row with a different
-    /// primary key. MySQL would do so on a match in any unique index. The assignment then sets a
-    /// key column to null, which fails the statement. The result is empty for other databases.
-    fn same_key_check(&self, keys: &[String]) -> String {
-        let required = self
-            .columns
-            .iter()
-            .find(|column| column.is_key && !column.target.is_nullable);
-        if self.dialect != Dialect::MySql {
-            return String::new();
-        }
-        let Some(required) = required else {
-            return String::new();
-        };
-
-        let is_same =
-            Vec::from_iter(keys.iter().map(|key| format!("{key} <=> VALUES({key})"))).join(" AND ");
-        format!(
-            ", {0} = IF({is_same}, {0}, NULL)",
-            self.dialect.quote(&required.name)
-        )
     }
 
     /// Builds the statement, such as `INSERT`, `UPDATE` or `DELETE`, with which the JDBC sink
@@ -645,10 +714,11 @@ impl Layout {
                 )
             }
             Operation::Delete => {
+                let operands = (1..=rows).map(|number| self.columns[0].operand(dialect, number));
                 format!(
                     "DELETE FROM {table} WHERE {} IN ({})",
                     keys.concat(),
-                    places.take(rows).collect::<Vec<_>>().join(", ")
+                    Vec::from_iter(operands).join(", ")
                 )
             }
             Operation::Insert | Operation::Upsert => {
@@ -664,7 +734,7 @@ impl Layout {
                 };
                 let rows = (0..rows).map(row).collect::<Vec<_>>().join(", ");
                 let conflict = if self.operation == Operation::Upsert {
-                    on_conflict(dialect, keys, values) + &self.same_key_check(keys)
+                    on_conflict(dialect, keys, values)
                 } else {
                     String::new()
                 };
@@ -687,11 +757,11 @@ fn on_conflict(dialect: Dialect, keys: &[String], values: &[String]) -> String {
             .join(", ")
     };
     if dialect == Dialect::MySql {
-        let names = if values.is_empty() { keys } else { values };
-        return format!(
-            " ON DUPLICATE KEY UPDATE {}",
-            assignments(names, |name| format!("VALUES({name})"))
-        );
+        let mut updates = vec![same_key_check(keys)];
+        if !values.is_empty() {
+            updates.push(assignments(values, |name| format!("VALUES({name})")));
+        }
+        return format!(" ON DUPLICATE KEY UPDATE {}", updates.join(", "));
     }
 
     let action = match values {
@@ -702,4 +772,16 @@ fn on_conflict(dialect: Dialect, keys: &[String], values: &[String]) -> String {
         ),
     };
     format!(" ON CONFLICT ({}) DO {action}", keys.join(", "))
+}
+
+/// Builds an assignment that fails with error 1242 unless the row that an upsert has met has the
+/// record's key. MySQL updates the row that matches in any unique index. A subquery with two rows
+/// is an error in every column and SQL mode, and this one runs only if its branch is taken.
+fn same_key_check(keys: &[String]) -> String {
+    let conditions = keys.iter().map(|key| format!("{key} = VALUES({key})"));
+    format!(
+        "{key} = IF({}, {key}, (SELECT {key} UNION ALL SELECT {key}))",
+        Vec::from_iter(conditions).join(" AND "),
+        key = keys[0]
+    )
 }

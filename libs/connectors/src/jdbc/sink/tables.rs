@@ -1,6 +1,6 @@
 //! Finds the table of a record, and creates or widens it if that is allowed.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -9,9 +9,10 @@ use ottla_schema::{Schema, Value, java};
 
 use super::layout::{Column, Layout, Operation, Settings, is_captured};
 use super::structs::{INFERRED, JSON_NULL};
-use super::{cells, widening};
+use super::widening::{self, Alteration};
+use super::{altering, cells};
 use crate::capture::NO_BACKFILL;
-use crate::database::Cause;
+use crate::database::{Cause, DatabaseError};
 use crate::jdbc::Database;
 use crate::jdbc::dialect::{Dialect, JSON, TableId};
 use crate::jdbc::driver::{Cell, Driver, TableColumn, TypeCategory, find_column};
@@ -22,6 +23,8 @@ const LAYOUTS_MAX: usize = 1000;
 /// MariaDB's and MySQL's, in which a trailing space makes another key.
 const EXACT_COLLATIONS: &str = "SELECT collation_name FROM information_schema.collations \
     WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
+/// Otherwise a record with the key 0 gets the next `AUTO_INCREMENT` number, a later record's key.
+const ZERO_IS_A_KEY: &str = "SET SESSION sql_mode = CONCAT(@@sql_mode, ',NO_AUTO_VALUE_ON_ZERO')";
 
 /// The JDBC sink's mapping from records to database tables. It caches how fields map to columns for
 /// each topic and schema.
@@ -50,6 +53,15 @@ impl Tables {
 
     pub(super) fn database(&self) -> &Database {
         &self.database
+    }
+
+    /// Connects to the database, with a session that is set up for this sink's writes.
+    pub(super) fn connect(&self) -> Result<Box<dyn Driver>> {
+        let mut driver = self.database.connect(true, &self.context)?;
+        if self.database.dialect == Dialect::MySql && self.settings.upserts() {
+            driver.run(ZERO_IS_A_KEY)?;
+        }
+        Ok(driver)
     }
 
     /// Clears the cached mappings of records to columns, so that the tables' definitions are read
@@ -84,47 +96,81 @@ impl Tables {
         Ok(false)
     }
 
-    /// Alters the target tables whose columns cannot hold the types in these records' schemas, if
-    /// `auto.evolve` is enabled. Returns whether any table has changed.
+    /// Widens the columns that cannot hold a value of these records, if `auto.evolve` is enabled.
+    /// Returns whether any table has changed.
     pub(super) fn widen(
         &mut self,
         driver: &mut dyn Driver,
         records: &[SinkRecord],
     ) -> Result<bool> {
-        let has_schema = |record: &&SinkRecord| {
-            record.value.schema.as_ref().and_then(Schema::name) != Some(INFERRED)
-        };
-        let mut tried = BTreeSet::new();
-        let mut has_changed = false;
-        let evolves = self.settings.evolves;
+        if !self.settings.evolves {
+            return Ok(false);
+        }
 
-        if evolves {
-            for record in records.iter().filter(has_schema) {
-                let Ok(Some(layout)) = self.layout(driver, record) else {
-                    continue;
-                };
-                for statement in widening::alter_statements(
-                    &layout,
-                    self.settings.value_fields.is_empty(),
-                    &self.database,
-                ) {
-                    if !tried.insert(statement.clone()) {
-                        continue;
-                    }
-
-                    match driver.run(&statement) {
-                        Err(error) if error.cause == Cause::Transient => return Err(error.into()),
-                        // The record's own refusal follows.
-                        Err(error) => tracing::warn!("{statement} has failed: {error}"),
-                        Ok(()) => {
-                            has_changed = true;
-                            self.clear_layouts();
-                        }
-                    }
+        // By table, column and type. Of several alterations, that for the longest value serves all.
+        let mut needed = BTreeMap::<[String; 3], Alteration>::new();
+        for record in records.iter().filter(|record| has_schema(record)) {
+            let Ok(Some(layout)) = self.layout(driver, record) else {
+                continue;
+            };
+            for alteration in widening::for_values(&layout, record, &self.database) {
+                let key = [
+                    alteration.table.to_string(),
+                    alteration.column.name.clone(),
+                    alteration.wider.clone().unwrap_or_default(),
+                ];
+                if needed
+                    .get(&key)
+                    .is_none_or(|known| known.length < alteration.length)
+                {
+                    needed.insert(key, alteration);
                 }
             }
         }
+
+        let mut has_changed = false;
+        for alteration in needed.values() {
+            has_changed |= self.alter(driver, alteration)?;
+        }
         Ok(has_changed)
+    }
+
+    /// Returns the alteration that lets the column be null for which the database has refused a
+    /// record of this `layout`, if `auto.evolve` and the record's schema allow that.
+    pub(super) fn relaxation(
+        &self,
+        layout: &Layout,
+        record: &SinkRecord,
+        error: &DatabaseError,
+    ) -> Option<Alteration> {
+        if !self.settings.evolves || !has_schema(record) {
+            return None;
+        }
+        widening::for_null(layout, self.settings.value_fields.is_empty(), error)
+    }
+
+    /// Alters a column, and returns whether the database has allowed it.
+    pub(super) fn alter(
+        &mut self,
+        driver: &mut dyn Driver,
+        alteration: &Alteration,
+    ) -> Result<bool> {
+        match altering::run(alteration, self.database.dialect, driver) {
+            Ok(()) => {
+                self.clear_layouts();
+                Ok(true)
+            }
+            Err(error) if error.cause == Cause::Transient => Err(error.into()),
+            // The record's own refusal follows.
+            Err(error) => {
+                let Alteration { table, column, .. } = alteration;
+                tracing::warn!(
+                    "the column {table}.{} cannot be altered: {error}",
+                    column.name
+                );
+                Ok(false)
+            }
+        }
     }
 
     /// Works out the table, columns and SQL statement for writing a record. Creates or extends the
@@ -492,7 +538,8 @@ impl Tables {
             }
             // MySQL's TEXT and BLOB take a default only as an expression.
             Some(default)
-                if dialect == Dialect::MySql && ["TEXT", "LONGBLOB", "JSON"].contains(&&*kind) =>
+                if dialect == Dialect::MySql
+                    && ["LONGTEXT", "LONGBLOB", "JSON"].contains(&&*kind) =>
             {
                 format!("DEFAULT ({})", dialect.literal(&default))
             }
@@ -507,6 +554,11 @@ impl Tables {
             dialect.quote(&column.name)
         ))
     }
+}
+
+/// Tells whether the record's schema was declared, and not inferred from its value.
+fn has_schema(record: &SinkRecord) -> bool {
+    record.value.schema.as_ref().and_then(Schema::name) != Some(INFERRED)
 }
 
 /// Tells whether two record fields would be written to the same database column, as names that
