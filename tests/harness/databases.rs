@@ -1,4 +1,4 @@
-//! PostgreSQL, MariaDB and an S3 server on loopback. Each ends with its value.
+//! PostgreSQL, MariaDB, MySQL and an S3 server on loopback. Each ends with its value.
 //!
 //! The databases listen on TCP for [`USER`] with [`PASSWORD`], who may do anything, and have the
 //! empty database [`DATABASE`].
@@ -17,6 +17,8 @@ use crate::program::{command, run, run_with};
 pub const USER: &str = "tester";
 pub const PASSWORD: &str = "s3cret-of-tests";
 pub const DATABASE: &str = "shop";
+/// The clocks of MariaDB and MySQL are those of New York, where an hour occurs twice.
+const ZONE: &str = "EST5EDT,M3.2.0,M11.1.0";
 
 /// A server's process, port and folder.
 #[derive(Debug)]
@@ -261,7 +263,7 @@ impl MariaDb {
         self.stop();
         let folder = folder_with("mariadbd", ["/usr/sbin".into()]);
         let mut server = self.program(&format!("{}/mariadbd", folder.display()));
-        server.args(options);
+        server.args(options).env("TZ", ZONE);
         server.args([
             "--bind-address=127.0.0.1",
             &format!("--port={}", self.port()),
@@ -281,7 +283,7 @@ impl MariaDb {
         ]);
         let port = self.port();
         self.0.start(server, || {
-            run_with(mariadb_client(port), "SELECT 1").code == Some(0)
+            run_with(client("mariadb", port), "SELECT 1").code == Some(0)
         });
     }
 
@@ -306,7 +308,7 @@ impl MariaDb {
     /// Runs statements in [`DATABASE`]. Rows come one on a line, with `|` between the columns.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {
-        run_with(mariadb_client(self.port()), statements)
+        run_with(client("mariadb", self.port()), statements)
             .ok()
             .trim_end_matches('\n')
             .replace('\t', "|")
@@ -334,9 +336,87 @@ impl MariaDb {
     }
 }
 
-fn mariadb_client(port: u16) -> Command {
+/// Oracle's MySQL, which the phase `mysql` installs.
+#[derive(Debug)]
+pub struct MySql(Server);
+
+impl MySql {
+    pub fn start() -> Self {
+        let mut mysql = Self(Server::new());
+        let mut install = mysql.server();
+        install.arg("--initialize-insecure");
+        run(install).ok();
+        let statements = format!(
+            "CREATE DATABASE IF NOT EXISTS {DATABASE};\n\
+             CREATE USER IF NOT EXISTS {USER} IDENTIFIED BY '{PASSWORD}';\n\
+             GRANT ALL ON *.* TO {USER} WITH GRANT OPTION;\n"
+        );
+        fs::write(mysql.0.path("init.sql"), statements).expect("the folder can be written");
+        mysql.restart();
+        mysql
+    }
+
+    /// Kills the server if it runs, and starts it on the same data.
+    pub fn restart(&mut self) {
+        self.0.stop("-KILL");
+        let port = self.0.port;
+        let mut server = self.server();
+        server.args(["--bind-address=127.0.0.1", &format!("--port={port}")]);
+        server.args(["socket", "pid-file"].map(|name| format!("--{name}={}", self.0.path(name))));
+        server.arg(format!("--init-file={}", self.0.path("init.sql")));
+        server.args([
+            "--mysqlx=OFF",
+            "--skip-name-resolve",
+            "--performance-schema=OFF",
+        ]);
+        self.0.start(server, || {
+            run_with(client(&Self::program("mysql"), port), "SELECT 1").code == Some(0)
+        });
+    }
+
+    /// The JDBC URL of a database, without user and password.
+    pub fn url(&self, database: &str) -> String {
+        format!("jdbc:mysql://127.0.0.1:{}/{database}", self.0.port)
+    }
+
+    /// Runs statements in [`DATABASE`]. Rows come one on a line, with `|` between the columns.
+    #[track_caller]
+    pub fn sql(&self, statements: &str) -> String {
+        run_with(client(&Self::program("mysql"), self.0.port), statements)
+            .ok()
+            .trim_end_matches('\n')
+            .replace('\t', "|")
+    }
+
+    fn server(&self) -> Command {
+        let mut server = command(&[&Self::program("mysqld"), "--no-defaults"]);
+        server.arg(format!("--datadir={}", self.0.path("data")));
+        server.arg(format!("--tmpdir={}", self.0.directory.display()));
+        // Other users than root ignore `--user`.
+        server.args([
+            "--user=root",
+            "--innodb-redo-log-capacity=8M",
+            "--innodb-flush-method=nosync",
+        ]);
+        server.arg("--sync-binlog=0").env("TZ", ZONE);
+        server
+    }
+
+    fn program(name: &str) -> String {
+        let path = crate::tools().join("mysql/env/bin").join(name);
+        assert!(
+            path.exists(),
+            "`cargo xtask test --only mysql` installs {}",
+            path.display()
+        );
+        path.display().to_string()
+    }
+}
+
+/// The client `program` of MariaDB or MySQL, logged in to [`DATABASE`].
+fn client(program: &str, port: u16) -> Command {
     let mut client = command(&[
-        "mariadb",
+        program,
         "--no-defaults",
         "-h",
         "127.0.0.1",

@@ -10,7 +10,6 @@ from pipelines import (
     PLAIN_JSON,
     Config,
     Database,
-    MariaDb,
     Pipelines,
     Postgres,
     read,
@@ -104,19 +103,6 @@ class Databases(Pipelines):
             '"skipped":3',
         )
         self.becomes(['(169299987.35345112,,,"2024-01-01 00:00:00")'], target.rows, "t")
-
-    def test_mariadb_merges_no_two_keys(self) -> None:
-        maria = MariaDb(self.place)
-        send(self.node, "keys", ['{"id":"a","v":1}', '{"id":"a ","v":2}', '{"id":"a","v":3}'])
-        upsert = {"insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id", "auto.create": True}
-        self.worker.put("keys", {**maria.jdbc("Sink"), **PLAIN_JSON, **upsert, "topics": "keys"})
-        self.becomes([{"kafka_offset": 3}], self.worker.offsets, "keys")
-        maria.sql("ALTER TABLE shop.keys ADD UNIQUE (v)")
-        send(self.node, "keys", ['{"id":"b","v":2}'])
-        self.worker.shows("keys", "FAILED", "unique values")
-        self.assertEqual(
-            maria.sql("SELECT v, id FROM shop.keys ORDER BY id"), maria.sql("VALUES (3, 'a'), (2, 'a ')")
-        )
 
     def test_json_without_a_schema_becomes_rows(self) -> None:
         target, rows = (

@@ -20,7 +20,7 @@ import boto3
 import psycopg
 import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness import OTTLA, PATIENCE_S, Folder, Node, address, folder, until
+from harness import OTTLA, PATIENCE_S, ROOT, Folder, Node, address, folder, until
 
 Config = Mapping[str, object]
 TEXT = {"key.converter": "StringConverter", "value.converter": "StringConverter"}
@@ -319,14 +319,15 @@ class Database:
 class MariaDb:
     """Its clocks are those of New York, where an hour occurs twice."""
 
+    client_program = "mariadb"
+
     def __init__(self, place: Folder) -> None:
         self.place, self.port = place, address().split(":")[1]
         common = [
             "--no-defaults",
-            f"--datadir={place.path}/maria",
+            f"--datadir={place.path}/mysql-{self.port}",
             *(["--user=root"] if os.geteuid() == 0 else []),
         ]
-        place.run("mariadb-install-db", *common, "--auth-root-authentication-method=normal")
         options = [
             f"--port={self.port}",
             "--bind-address=127.0.0.1",
@@ -336,27 +337,40 @@ class MariaDb:
             "--binlog-format=ROW",
             "--innodb-flush-log-at-trx-commit=0",
         ]
-        place.start("env", "TZ=EST5EDT,M3.2.0,M11.1.0", program("mariadbd"), *common, *options)
-        until("MariaDB is ready", lambda: "ready for connections" in place.log())
+        place.start("env", "TZ=EST5EDT,M3.2.0,M11.1.0", *self.install(common), *options)
+        until("the server is ready", lambda: f"port: {self.port}" in place.log())
         self.sql("CREATE DATABASE shop")
 
+    def install(self, options: list[str]) -> list[str]:
+        """Makes the server's files, and returns the command that starts it."""
+        self.place.run("mariadb-install-db", *options, "--auth-root-authentication-method=normal")
+        return [program("mariadbd"), *options]
+
+    def client(self) -> list[str]:
+        login = ["-h127.0.0.1", f"-P{self.port}", "-uroot"]
+        return [self.client_program, "--no-defaults", "--default-character-set=utf8mb4", "-NB", *login]
+
     def sql(self, statements: str) -> list[str]:
-        client = [
-            "mariadb",
-            "--no-defaults",
-            "--default-character-set=utf8mb4",
-            "-NB",
-            "-h127.0.0.1",
-            f"-P{self.port}",
-            "-uroot",
-        ]
-        return subprocess.check_output([*client, "-e", statements], text=True).splitlines()
+        return subprocess.check_output([*self.client(), "-e", statements], text=True).splitlines()
 
     def jdbc(self, kind: str) -> dict[str, object]:
         return {
             "connector.class": f"Jdbc{kind}Connector",
             "connection.url": f"jdbc:mysql://127.0.0.1:{self.port}/shop?user=root",
         }
+
+
+class MySql(MariaDb):
+    """Oracle's, which the phase `mysql` installs."""
+
+    programs = ROOT / ".tools/mysql/env/bin"
+    client_program = str(programs / "mysql")
+
+    def install(self, options: list[str]) -> list[str]:
+        server = [str(self.programs / "mysqld"), *options]
+        server += ["--innodb-redo-log-capacity=8M", "--innodb-flush-method=nosync", "--sync-binlog=0"]
+        self.place.run(*server, "--initialize-insecure")
+        return [*server, "--mysqlx=OFF", "--performance-schema=OFF"]
 
 
 class Bucket:

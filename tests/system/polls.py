@@ -2,7 +2,6 @@
 
 import json
 import sqlite3
-import subprocess
 from typing import Any
 
 import psycopg
@@ -24,16 +23,7 @@ TABLES = """CREATE TABLE a (id serial, at timestamptz NOT NULL DEFAULT now());
 INSERT = "INSERT INTO a (id) VALUES (DEFAULT);"
 
 
-class Polls(Pipelines):
-    server: Postgres
-
-    @classmethod
-    def setUpClass(cls) -> None:
-        super().setUpClass()
-        cls.server = Postgres(cls.place)
-        cls.addClassCleanup(cls.server.stop)
-        cls.server.database("CREATE USER poller")
-
+class Polling(Pipelines):
     def poll(self, source: Database | MariaDb, mode: str, config: Config | None = None) -> str:
         name, jdbc = next(NAMES), source.jdbc("Source")
         own = {
@@ -48,6 +38,17 @@ class Polls(Pipelines):
 
     def ids(self, topic: str) -> list[int]:
         return [json.loads(text)["id"] for text in texts(self.node, topic)]
+
+
+class Polls(Polling):
+    server: Postgres
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.server = Postgres(cls.place)
+        cls.addClassCleanup(cls.server.stop)
+        cls.server.database("CREATE USER poller")
 
     def begin(self, source: Database, statement: str) -> psycopg.Connection[Any]:
         session = psycopg.connect(f"host=127.0.0.1 port={source.port} user=postgres dbname={source.name}")
@@ -198,31 +199,3 @@ class Polls(Pipelines):
         session.execute("INSERT INTO a VALUES (2)")
         self.worker.shows(name, "lacks rows")
         self.assertEqual(self.ids(name), [9, 7])
-
-    def test_mariadb_is_read_up_to_its_first_uncommitted_row(self) -> None:
-        maria = MariaDb(self.place)
-        maria.sql(f"""USE shop; CREATE TABLE a (id serial, at datetime(6) NOT NULL DEFAULT now(6)); {INSERT}
-            CREATE USER poller@localhost; GRANT SELECT ON a TO poller@localhost""")
-        client = [
-            "mariadb",
-            "--no-defaults",
-            "-h127.0.0.1",
-            f"-P{maria.port}",
-            "-uroot",
-            "shop",
-        ]
-        with subprocess.Popen(client, stdin=subprocess.PIPE, text=True) as session:
-            print(f"BEGIN; {INSERT}", file=session.stdin, flush=True)
-            dirty = "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; SELECT count(*) FROM shop.a"
-            self.becomes(["2"], maria.sql, dirty)
-            maria.sql(f"USE shop; {INSERT}")
-            names = [self.poll(maria, mode) for mode in MODES]
-            for name in names:
-                self.worker.shows(name, "wait for a transaction")
-                self.becomes([1], self.ids, f"{name}a")
-            session.communicate("COMMIT;")
-        for name in names:
-            self.becomes([1, 2, 3], self.ids, f"{name}a")
-        maria.sql("SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO shop.a VALUES (0, '2020-01-01')")
-        for name in names:
-            self.becomes([1, 2, 3, 0], self.ids, f"{name}a")

@@ -98,12 +98,15 @@ class Table:
 
 
 class Tables(Pipelines):
+    mysql_kind = MariaDb
+    seed_count = 2
+
     def test_the_copies_equal_the_source(self) -> None:
-        server, self.maria = Postgres(self.place, *LOCALES), MariaDb(self.place)
+        server, self.mysql = Postgres(self.place, *LOCALES), self.mysql_kind(self.place)
         self.addCleanup(server.stop)
         # Only without a pooler do statements stay prepared.
         self.ports = itertools.cycle([server.pooler(), server.port])
-        for draw in seeds(2):
+        for draw in seeds(self.seed_count):
             self.source, self.target, self.tables = (
                 server.database(),
                 server.database(),
@@ -154,12 +157,16 @@ class Tables(Pipelines):
                     "table.name.format": table,
                 },
             )
-        columns = "id int PRIMARY KEY, body text, at timestamp(6) NULL, amount decimal(12,2)"
-        self.maria.sql(f"CREATE TABLE shop.{name} ({columns})")
+        columns = "id int AUTO_INCREMENT PRIMARY KEY, body text, at timestamp(6) NULL, amount decimal(12,2)"
+        self.mysql.sql(f"CREATE TABLE shop.{name} ({columns})")
+        # No record names these rows.
+        self.mysql.sql(
+            f"SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO shop.{name} (id) VALUES (-1), (0)"
+        )
         self.worker.put(
             name + "m",
             {
-                **self.maria.jdbc("Sink"),
+                **self.mysql.jdbc("Sink"),
                 **copy,
                 "topics": f"{name}.public.a",
                 "table.name.format": name,
@@ -204,4 +211,5 @@ class Tables(Pipelines):
             self.becomes(self.source.rows(table), self.target.rows, table)
         query = "SELECT concat_ws(' ', id, md5(body), {}, amount) FROM {} ORDER BY id"
         wanted = [row for (row,) in self.source.sql(query.format("extract(epoch FROM at)", "a"))]
-        self.becomes(wanted, self.maria.sql, query.format("unix_timestamp(at)", f"shop.{self.source.name}"))
+        copied = query.format("unix_timestamp(at)", f"shop.{self.source.name}")
+        self.becomes(["-1", "0", *wanted], self.mysql.sql, copied)

@@ -3,6 +3,9 @@
 //! Debezium's events are recorded. `OTTLA_TEST_KAFKA=live` runs Debezium itself in Java's worker.
 
 mod capture;
+mod jdbc_evolving;
+mod jdbc_instants;
+mod jdbc_keys;
 mod jdbc_sink;
 mod jdbc_source;
 mod pipelines;

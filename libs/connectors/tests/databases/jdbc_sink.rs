@@ -2,11 +2,11 @@
 
 use ottla_connect_api::{ErrorKind, Record};
 use ottla_schema::{Schema, SchemaAndValue, Value, decimal};
-use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
+use ottla_tests::databases::{DATABASE, MariaDb, MySql, Postgres};
 
 use crate::databases::servers::{self, Database};
 
-fn structure(fields: Vec<(&str, Schema, Value)>) -> SchemaAndValue {
+pub fn structure(fields: Vec<(&str, Schema, Value)>) -> SchemaAndValue {
     let schema = Schema::structure(
         fields
             .iter()
@@ -35,6 +35,7 @@ fn item(topic: &str, id: i32, name: Option<&str>) -> Record {
 
 fn writes(database: &Database) {
     creates_a_column_for_each_type(database);
+    creates_a_column_for_text_of_any_length(database);
     keeps_the_order_of_upserts_and_deletes(database);
     takes_keys_from_kafka_a_value_or_a_plain_key(database);
     widens_a_table_and_quotes_every_name(database);
@@ -51,7 +52,17 @@ fn postgres_is_written() {
 #[test]
 #[ignore = "needs databases and Python"]
 fn mariadb_is_written() {
-    writes(&Database::mariadb());
+    let database = Database::mariadb();
+    writes(&database);
+    skips_only_the_records_that_mysql_refuses(&database);
+}
+
+#[test]
+#[ignore = "needs Oracle's MySQL"]
+fn oracle_mysql_is_written() {
+    let database = Database::oracle_mysql();
+    writes(&database);
+    skips_only_the_records_that_mysql_refuses(&database);
 }
 
 #[test]
@@ -105,6 +116,55 @@ fn creates_a_column_for_each_type(database: &Database) {
         )),
         format!("-8|9223372036854775807|0.1|{yes}|한글 😀|-1234567890.25|{times}|00ff||7"),
     );
+}
+
+fn creates_a_column_for_text_of_any_length(database: &Database) {
+    let text = "글".repeat(30_000);
+    let settings = database.jdbc_sink().with(&[("auto.create", "true")]);
+    let mut sink = settings.sink().expect("it starts");
+    sink.put([item("essays", 1, Some(&text))])
+        .expect("it is written");
+    assert_eq!(database.sql("SELECT name FROM essays"), text);
+}
+
+fn skips_only_the_records_that_mysql_refuses(database: &Database) {
+    let partitions = "PARTITION BY LIST (name) (PARTITION one VALUES IN (1))";
+    let cases = [
+        ("varchar(9) CHARACTER SET utf8mb3", "", "커피", "좋아요 😀"),
+        ("varchar(9) CHARACTER SET euckr", "", "커피", "😀"),
+        ("text CHARACTER SET latin1", "", "tea", "커피"),
+        ("enum('a')", "", "a", "b"),
+        ("json", "", "1", "{"),
+        ("int", "", "1", "1x"),
+        ("int", partitions, "1", "2"),
+        ("varchar(3)", "ENGINE = MyISAM", "abc", "abcd"),
+        ("date", "", "2024-02-29", "2023-02-29"),
+    ];
+    for (number, (kind, options, good, bad)) in cases.into_iter().enumerate() {
+        let table = format!("picky{number}");
+        let key = if options == partitions {
+            ""
+        } else {
+            "PRIMARY KEY"
+        };
+        database.sql(&format!(
+            "CREATE TABLE {table} (id int {key}, name {kind}) {options}"
+        ));
+        let settings = database.jdbc_sink().with(&[
+            ("errors.tolerance", "all"),
+            ("insert.mode", "upsert"),
+            ("pk.mode", "record_key"),
+        ]);
+        let mut sink = settings.sink().expect("it starts");
+        let records = (1..).zip([good, bad, good]);
+        sink.put(records.map(|(id, name)| item(&table, id, Some(name))))
+            .expect(kind);
+        assert_eq!(
+            database.sql(&format!("SELECT * FROM {table} ORDER BY id")),
+            format!("1|{good}\n3|{good}"),
+            "{kind}"
+        );
+    }
 }
 
 fn keeps_the_order_of_upserts_and_deletes(database: &Database) {
@@ -298,33 +358,6 @@ fn names_the_key_that_refuses_a_record(database: &Database) {
 #[test]
 #[ignore = "needs databases and Python"]
 fn a_write_is_repeated_after_a_restart_of_the_server() {
-    fn survives(url: &str, restart: &mut dyn FnMut()) {
-        let mut sink = servers::jdbc("Sink", url)
-            .with(&[("auto.create", "true")])
-            .sink()
-            .expect("it starts");
-        sink.put([item("items", 1, Some("a"))])
-            .expect("it is written");
-        restart();
-        assert_eq!(
-            sink.put([item("items", 2, Some("b"))])
-                .expect_err("the connection is lost")
-                .kind,
-            ErrorKind::Retriable
-        );
-
-        sink.put([item("items", 2, Some("b"))])
-            .expect("it is written");
-        let error = servers::jdbc("Sink", &format!("{url}?password=wrong-secret"))
-            .sink()
-            .expect_err("no login");
-        assert!(
-            error.key.as_deref() == Some("connection.password")
-                && !error.message.contains("secret"),
-            "{error}"
-        );
-    }
-
     let mut postgres = Postgres::start();
     let mut mariadb = MariaDb::start();
     survives(&postgres.url(DATABASE), &mut || postgres.restart());
@@ -335,5 +368,39 @@ fn a_write_is_repeated_after_a_restart_of_the_server() {
             mariadb.sql("SELECT id FROM items")
         ],
         ["1\n2", "1\n2"]
+    );
+}
+
+#[test]
+#[ignore = "needs Oracle's MySQL"]
+fn a_write_is_repeated_after_a_restart_of_oracle_mysql() {
+    let mut mysql = MySql::start();
+    survives(&mysql.url(DATABASE), &mut || mysql.restart());
+    assert_eq!(mysql.sql("SELECT id FROM items"), "1\n2");
+}
+
+fn survives(url: &str, restart: &mut dyn FnMut()) {
+    let mut sink = servers::jdbc("Sink", url)
+        .with(&[("auto.create", "true")])
+        .sink()
+        .expect("it starts");
+    sink.put([item("items", 1, Some("a"))])
+        .expect("it is written");
+    restart();
+    assert_eq!(
+        sink.put([item("items", 2, Some("b"))])
+            .expect_err("the connection is lost")
+            .kind,
+        ErrorKind::Retriable
+    );
+
+    sink.put([item("items", 2, Some("b"))])
+        .expect("it is written");
+    let error = servers::jdbc("Sink", &format!("{url}?password=wrong-secret"))
+        .sink()
+        .expect_err("no login");
+    assert!(
+        error.key.as_deref() == Some("connection.password") && !error.message.contains("secret"),
+        "{error}"
     );
 }

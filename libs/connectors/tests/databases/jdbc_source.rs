@@ -7,7 +7,7 @@ use ottla_tests::part::eventually;
 use crate::databases::servers::Database;
 use crate::databases::take;
 
-fn ids(records: &[Record]) -> Vec<i64> {
+pub fn ids(records: &[Record]) -> Vec<i64> {
     records
         .iter()
         .map(|record| {
@@ -20,7 +20,7 @@ fn ids(records: &[Record]) -> Vec<i64> {
         .collect()
 }
 
-fn restart(source: &mut SourceHarness<'_>) {
+pub fn restart(source: &mut SourceHarness<'_>) {
     source.commit().expect("a commit");
     source.restart().expect("it starts again");
 }
@@ -55,7 +55,17 @@ fn postgres_is_read() {
 #[test]
 #[ignore = "needs databases and Python"]
 fn mariadb_is_read() {
-    reads(&Database::mariadb());
+    let database = Database::mariadb();
+    reads(&database);
+    finds_a_late_row_without_a_newer_one(&database);
+}
+
+#[test]
+#[ignore = "needs Oracle's MySQL"]
+fn oracle_mysql_is_read() {
+    let database = Database::oracle_mysql();
+    reads(&database);
+    finds_a_late_row_without_a_newer_one(&database);
 }
 
 #[test]
@@ -267,6 +277,46 @@ fn reads_a_query(database: &Database) {
         json!(source.commit().expect("a commit")[0].partition),
         json!({"query": "query"})
     );
+}
+
+fn finds_a_late_row_without_a_newer_one(database: &Database) {
+    database.sql(
+        "CREATE TABLE late (id int PRIMARY KEY); CREATE VIEW seen AS SELECT id FROM late;
+         INSERT INTO late VALUES (1), (3)",
+    );
+    // Asking fills MySQL's cache of this time, and a later write must have another second.
+    let is_old = "SELECT update_time < NOW() - INTERVAL 1 SECOND FROM information_schema.tables
+                  WHERE table_schema = DATABASE() AND table_name = 'late'";
+    eventually("the write is old", || {
+        (database.sql(is_old) == "1").then_some(())
+    });
+
+    let settings = database.jdbc_source().with(&[
+        ("mode", "incrementing"),
+        ("incrementing.column.name", "id"),
+        ("table.types", "TABLE,VIEW"),
+        ("topic.prefix", "late"),
+    ]);
+    let choices = [
+        ("table.whitelist", "late"),
+        ("table.whitelist", "seen"),
+        ("query", "SELECT * FROM late"),
+    ];
+    let mut sources = choices.map(|choice| {
+        settings
+            .clone()
+            .with(&[choice])
+            .source()
+            .expect("it starts")
+    });
+    for source in &mut sources {
+        assert_eq!(ids(&take(source, 2)), [1, 3]);
+    }
+
+    database.sql("INSERT INTO late VALUES (2)");
+    for source in &mut sources {
+        assert_eq!(ids(&take(source, 1)), [2]);
+    }
 }
 
 fn divides_the_tables_among_tasks(database: &Database) {

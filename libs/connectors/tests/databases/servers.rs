@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use ottla_tests::databases::{MariaDb, PASSWORD, Postgres, USER};
+use ottla_tests::databases::{MariaDb, MySql, PASSWORD, Postgres, USER};
 use rusqlite::types::Value;
 use tempfile::TempDir;
 
@@ -12,6 +12,7 @@ use crate::databases::Settings;
 pub enum Database {
     Postgres(Arc<Postgres>, String),
     MariaDb(Arc<MariaDb>, String),
+    MySql(Arc<MySql>, String),
     Sqlite(TempDir),
 }
 
@@ -41,22 +42,29 @@ impl Database {
         Self::MariaDb(server, name)
     }
 
+    pub fn oracle_mysql() -> Self {
+        static SERVER: Mutex<Weak<MySql>> = Mutex::new(Weak::new());
+        let (server, name) = shared(&SERVER, MySql::start);
+        server.sql(&format!("CREATE DATABASE {name}"));
+        Self::MySql(server, name)
+    }
+
     pub fn sqlite() -> Self {
         Self::Sqlite(TempDir::new().expect("a folder"))
     }
 
     /// The one of three texts that is for this database.
-    pub fn pick<'a>(&self, postgres: &'a str, mariadb: &'a str, sqlite: &'a str) -> &'a str {
+    pub fn pick<'a>(&self, postgres: &'a str, mysql: &'a str, sqlite: &'a str) -> &'a str {
         match self {
             Self::Postgres(..) => postgres,
-            Self::MariaDb(..) => mariadb,
+            Self::MariaDb(..) | Self::MySql(..) => mysql,
             Self::Sqlite(_) => sqlite,
         }
     }
 
     pub fn name(&self) -> &str {
         match self {
-            Self::Postgres(_, name) | Self::MariaDb(_, name) => name,
+            Self::Postgres(_, name) | Self::MariaDb(_, name) | Self::MySql(_, name) => name,
             Self::Sqlite(_) => "main",
         }
     }
@@ -65,6 +73,7 @@ impl Database {
         match self {
             Self::Postgres(server, name) => server.url(name),
             Self::MariaDb(server, name) => server.url(name),
+            Self::MySql(server, name) => server.url(name),
             Self::Sqlite(folder) => format!("jdbc:sqlite:{}/test.db", folder.path().display()),
         }
     }
@@ -72,13 +81,11 @@ impl Database {
     /// Rows come one on a line, with `|` between the columns. Names may be in double quotes.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {
+        let in_mysql = |name| format!("USE {name}; SET sql_mode = 'ANSI_QUOTES'; {statements}");
         match self {
             Self::Postgres(server, name) => server.sql_in(name, statements),
-            Self::MariaDb(server, name) => server
-                .sql(&format!(
-                    "USE {name}; SET sql_mode = 'ANSI_QUOTES'; {statements}"
-                ))
-                .replace("NULL", ""),
+            Self::MariaDb(server, name) => server.sql(&in_mysql(name)).replace("NULL", ""),
+            Self::MySql(server, name) => server.sql(&in_mysql(name)).replace("NULL", ""),
             Self::Sqlite(folder) => sqlite(folder, statements).expect(statements),
         }
     }
