@@ -22,6 +22,8 @@ const OF_OPERATIONS: &str = "run the last `python` above in tests/system, with O
 
 const OF_COPIES: &[Need] = &[LOCALES, MARIADB, PGBOUNCER, POSTGRES, PYTHON];
 
+const OF_MYSQL: &[Need] = &[LOCALES, MICROMAMBA, PGBOUNCER, POSTGRES, PYTHON];
+
 pub const GATE: &[Phase] = &[
     Phase {
         advice: OF_CONSOLE,
@@ -61,6 +63,13 @@ pub const GATE: &[Phase] = &[
         "the connectors in the box",
         &[MARIADB, POSTGRES, PYTHON],
         connectors::gate,
+    ),
+    phase(
+        "mysql",
+        90,
+        "the JDBC connectors on Oracle's MySQL",
+        OF_MYSQL,
+        connectors::mysql,
     ),
     phase("sql", 90, "SQL's language", &[POSTGRES, PYTHON], sql::gate),
     phase(
@@ -180,6 +189,13 @@ pub const DEEP: &[Phase] = &[
         "the connectors in the box, with peers and under faults",
         &[JAVA, MARIADB, POSTGRES, PYTHON],
         connectors::deep,
+    ),
+    in_python(
+        "mysql",
+        900,
+        "random tables through Connect into Oracle's MySQL",
+        OF_MYSQL,
+        connectors::mysql_deep,
     ),
     phase(
         "sql",

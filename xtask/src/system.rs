@@ -14,9 +14,11 @@ pub enum Need {
     Component(&'static str, &'static str),
     /// Rust's standard library for a target.
     Target(&'static str),
+    /// A program that Debian does not package, and a sentence on where to get it.
+    Program(&'static str, &'static str),
 }
 
-use Need::{Component, Packages, Target};
+use Need::{Component, Packages, Program, Target};
 
 pub const BURROW: Need = Packages("burrow", "command -v Burrow");
 pub const CHROMEDRIVER: Need = Packages(
@@ -41,6 +43,10 @@ pub const JQ: Need = Packages("jq", "command -v jq");
 pub const KCAT: Need = Packages("kcat", "command -v kcat");
 pub const LOCALES: Need = Packages("locales", "test -e /usr/share/i18n/locales/ko_KR");
 pub const MARIADB: Need = Packages("mariadb-server", "command -v mariadb-install-db");
+pub const MICROMAMBA: Need = Program(
+    "micromamba",
+    "Put micromamba on the PATH. It is one file, from the Mamba project, and installs conda-forge's packages.",
+);
 pub const NODE: Need = Packages("nodejs npm", "command -v node && command -v npm");
 pub const OPENSSL: Need = Packages("openssl", "command -v openssl");
 pub const POSTGRES: Need = Packages(
@@ -66,13 +72,14 @@ pub const WASM: Need = Target("wasm32-unknown-unknown");
 
 impl Need {
     fn name(self) -> &'static str {
-        let (Packages(name, _) | Component(name, _) | Target(name)) = self;
+        let (Packages(name, _) | Component(name, _) | Target(name) | Program(name, _)) = self;
         name
     }
 
     fn is_met(self) -> bool {
         match self {
             Packages(_, probe) => succeeds(probe),
+            Program(name, _) => succeeds(&format!("command -v {name}")),
             Component(_, name) => succeeds(&format!("cargo {name} --version")),
             Target(triple) => quiet(command([
                 "rustc",
@@ -104,6 +111,7 @@ pub fn provide(needs: &[Need]) -> Vec<Need> {
 
     let (packages, of_rust): (Vec<_>, Vec<_>) = missing
         .iter()
+        .filter(|need| !matches!(need, Program(..)))
         .partition(|need| matches!(need, Packages(..)));
     let may_install = || succeeds("command -v apt-get") && (is_root() || succeeds("sudo -n true"));
     for needs in [packages, of_rust] {
@@ -138,10 +146,17 @@ pub fn names(needs: &[Need]) -> String {
 }
 
 pub fn advice(missing: &[Need]) -> String {
-    format!(
-        "On Debian, this installs all of it:\n\n  {}\n",
-        install_command(missing, is_root())
-    )
+    let mut text = String::new();
+    let line = install_command(missing, is_root());
+    if !line.is_empty() {
+        text = format!("On Debian, this installs the packages:\n\n  {line}\n");
+    }
+    for need in missing {
+        if let Program(_, source) = need {
+            text += &format!("{source}\n");
+        }
+    }
+    text
 }
 
 fn install_command(needs: &[Need], is_root: bool) -> String {
@@ -152,6 +167,7 @@ fn install_command(needs: &[Need], is_root: bool) -> String {
             Packages(names, _) => packages.push(*names),
             Component(name, _) => steps.push(format!("rustup component add {name}")),
             Target(triple) => steps.push(format!("rustup target add {triple}")),
+            Program(..) => {}
         }
     }
 
@@ -188,5 +204,10 @@ mod tests {
             install_command(&[CLIPPY], true),
             "rustup component add clippy"
         );
+    }
+
+    #[test]
+    fn a_program_without_a_package_gets_no_command() {
+        assert!(advice(&[MICROMAMBA]).starts_with("Put micromamba on the PATH."));
     }
 }

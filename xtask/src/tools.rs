@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::repository::root;
 use crate::shell::{Failure, Outcome, command, quiet, run};
-use crate::system::{GO, JAVA, NODE, PYTHON, require};
+use crate::system::{GO, JAVA, MICROMAMBA, NODE, PYTHON, require};
 
 /// A registry may be slow, and a compiler on two cores is.
 pub const INSTALL_MAX: Duration = Duration::from_secs(30 * 60);
@@ -436,6 +436,27 @@ pub fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
         npm.arg(place).args(packages);
         run(npm, INSTALL_MAX)
     })
+}
+
+/// Oracle's MySQL, which Debian lacks.
+pub fn mysql() -> Outcome {
+    from_conda("mysql", "mysql-server=8.4 mysql-client=8.4").map(drop)
+}
+
+/// Installs packages of conda-forge, and returns the folder that has their `bin`.
+pub fn from_conda(name: &str, packages: &str) -> Outcome<PathBuf> {
+    require(&[MICROMAMBA])?;
+    // Some programs name their own path, and `.tools` may be a link in a clone that is deleted.
+    fs::create_dir_all(folder())?;
+    let prefix = fs::canonicalize(folder())?.join(name).join("env");
+    installed(name, packages, |_| {
+        let mut create = command(
+            format!("micromamba create --yes --channel conda-forge {packages} --prefix").split(' '),
+        );
+        create.arg(&prefix);
+        run(create, INSTALL_MAX)
+    })?;
+    Ok(prefix)
 }
 
 /// Runs `install` for a folder below `.tools`, unless it already holds the `wanted` version. A

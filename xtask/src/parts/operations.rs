@@ -24,7 +24,7 @@ pub fn gate(given: &Given) -> Outcome {
 
 pub fn copies(given: &Given) -> Outcome {
     run(
-        unittest("env", "tables databases polls copies")?,
+        unittest("env", "tables databases polls copies mariadb_copies")?,
         given.limit,
     )
 }
@@ -174,7 +174,7 @@ pub fn ec2(given: &Given) -> Outcome {
     }
 
     let mut test = unittest("unshare --mount --net", "ec2")?;
-    test.env("OTTLA_TOFU", from_conda("tofu", TOFU)?);
+    test.env("OTTLA_TOFU", tools::from_conda("tofu", TOFU)?);
     test.env(
         "OTTLA_RELEASED",
         released::binary(released::RELEASE, given.limit)?,
@@ -221,20 +221,9 @@ pub fn with_stores(mut test: Command) -> Outcome<Command> {
     );
     test.env(
         "OTTLA_WEED",
-        from_conda("seaweedfs", "seaweedfs=4.18")?.join("bin/weed"),
+        tools::from_conda("seaweedfs", "seaweedfs=4.18")?.join("bin/weed"),
     );
     Ok(test)
-}
-
-fn from_conda(name: &str, packages: &str) -> Outcome<PathBuf> {
-    tools::installed(name, packages, |place| {
-        let mut create = command(
-            format!("micromamba create --yes --channel conda-forge {packages} --prefix").split(' '),
-        );
-        create.arg(place.join("env"));
-        run(create, tools::INSTALL_MAX)
-    })?;
-    Ok(tools::folder().join(name).join("env"))
 }
 
 pub fn tutorial(given: &Given) -> Outcome {
@@ -251,7 +240,7 @@ pub fn manual(given: &Given) -> Outcome {
     run(python("env", "manual")?, given.limit)
 }
 
-fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
+pub fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
     python(launcher, &format!("unittest --verbose {modules}"))
 }
 
