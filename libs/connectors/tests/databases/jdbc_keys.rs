@@ -70,6 +70,7 @@ fn keeps_other_rows_of_mysql(database: &Database) {
             "18446744073709551614",
         ),
         ("varchar(9) CHARACTER SET utf8mb3", "('?')", "😀", "?"),
+        ("date", "('2024-01-01')", "2024-01-01x", "2024-01-01"),
         ("double", "(0)", "x", "0"),
         ("year", "(0)", "x", "0000"),
     ] {

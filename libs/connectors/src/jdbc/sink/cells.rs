@@ -215,6 +215,11 @@ pub(super) fn to_mysql_key<'a>(cell: Cell<'a>, column: &TableColumn) -> Option<C
             let is_number = decimal::parse(cell.text()?.trim()).is_ok();
             is_number.then_some(cell)
         }
+        // In a condition, MySQL ignores words after a date.
+        Cell::Text(text) if column.kind.is_temporal() => {
+            let is_word = |letter: char| letter.is_alphabetic() && !['T', 'Z'].contains(&letter);
+            (!text.contains(is_word)).then_some(cell)
+        }
         Cell::Text(text) if column.kind == TypeCategory::Bits => bits(text.as_bytes()),
         Cell::Bytes(bytes) if column.kind == TypeCategory::Bits => bits(bytes),
         _ => Some(cell),
