@@ -42,5 +42,10 @@ jobs:
           persist-credentials: false
           # The phase `released` reads an earlier commit.
           fetch-depth: 0
+      # The tests install MySQL and other servers from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo xtask test --full --only ${{ matrix.phase }}

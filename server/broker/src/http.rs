@@ -1,5 +1,5 @@
 //! HTTP: the page, the console, Burrow's API, `/health`, `/ready`, `/metrics`, and the WebSockets
-//! `/kafka/{node}` (this one or another) and `/events`. Query engines reach the lake through it too.
+//! `/kafka/{node}` (this one or another) and `/events`. Query engines reach the lake here too.
 
 mod burrow;
 pub(crate) mod console;

@@ -174,7 +174,7 @@ impl Source {
         Ok(!found.map_err(error_message)?.is_empty())
     }
 
-    /// Tells whether the connector's replication slot exists, and PostgreSQL has not invalidated it.
+    /// Tells whether the connector's replication slot exists and has not been invalidated.
     pub fn has_valid_slot(&mut self) -> Result<bool> {
         let sql = format!(
             "SELECT FROM pg_replication_slots slot \

@@ -26,8 +26,8 @@ impl Source {
         Ok(())
     }
 
-    /// Builds the `postgres://` URL of a capture connector's database, with its demands for security
-    /// but without passwords.
+    /// Builds the `postgres://` URL of a capture connector's database, with its demands for
+    /// security but without passwords.
     pub fn url(config: &Properties) -> Result<String> {
         let [user, host, port, database] = ["user", "hostname", "port", "dbname"].map(|name| {
             config

@@ -97,8 +97,8 @@ impl Security {
 }
 
 impl Tls {
-    /// Tells whether PostgreSQL's certificate is checked. As in libpq, `require` checks it if a root
-    /// is named.
+    /// Tells whether PostgreSQL's certificate is checked. As in libpq, `require` checks it if a
+    /// root is named.
     pub(crate) fn verifies_postgres(&self) -> bool {
         self.mode >= TlsMode::VerifyCa
             || self.mode == TlsMode::Require && self.root_certificate.is_some()
