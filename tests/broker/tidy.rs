@@ -124,7 +124,8 @@ fn the_files_that_documents_name_exist() {
 fn every_page_has_a_title() {
     let pages = tracked()
         .into_iter()
-        .filter(|(name, _)| name.starts_with("docs/") && name.ends_with(".md"));
+        .filter(|(name, _)| name.starts_with("docs/") || name.starts_with("design/"))
+        .filter(|(name, _)| name.ends_with(".md"));
     let untitled = pages.filter(|(_, text)| !text.starts_with("# "));
     report(&Vec::from_iter(untitled.map(|(name, _)| name)));
 }
@@ -218,7 +219,7 @@ fn no_module_of_a_node_imports_a_higher_one() {
 fn no_room_of_the_server_imports_a_higher_one() {
     const ROOMS: &str =
         "sync system logging memory store remote security driver lag listeners http node console";
-    const COMMANDS: &str = "help output outages child port data_folder default_cluster java_options s3 serve join=serve recover parts lag rest everyday demo capture format certs keys tools up streams_demos classes \
+    const COMMANDS: &str = "help name_service output outages child port data_folder default_cluster java_options s3 serve join=serve recover parts lag rest everyday demo capture format certs keys tools up streams_demos classes \
         scripts=classes testing completions install container commands cli";
     report(
         &[

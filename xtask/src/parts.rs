@@ -22,6 +22,8 @@ const OF_OPERATIONS: &str = "run the last `python` above in tests/system, with O
 
 const OF_COPIES: &[Need] = &[LOCALES, MARIADB, PGBOUNCER, POSTGRES, PYTHON];
 
+const OF_MYSQL: &[Need] = &[LOCALES, MICROMAMBA, PGBOUNCER, POSTGRES, PYTHON];
+
 pub const GATE: &[Phase] = &[
     Phase {
         advice: OF_CONSOLE,
@@ -62,6 +64,13 @@ pub const GATE: &[Phase] = &[
         &[MARIADB, POSTGRES, PYTHON],
         connectors::gate,
     ),
+    phase(
+        "mysql",
+        90,
+        "the JDBC connectors on Oracle's MySQL",
+        OF_MYSQL,
+        connectors::mysql,
+    ),
     phase("sql", 90, "SQL's language", &[POSTGRES, PYTHON], sql::gate),
     phase(
         "sql-server",
@@ -81,7 +90,7 @@ pub const GATE: &[Phase] = &[
         "operations",
         150,
         "an operator's steps, and all parts behind logins",
-        &[PROCPS, PYTHON],
+        &[CURL, PROCPS, PYTHON],
         operations::gate,
     ),
     in_python(
@@ -116,7 +125,7 @@ pub const GATE: &[Phase] = &[
         "capture",
         240,
         "ottla capture keeps a database exact",
-        &[POSTGRES, PYTHON],
+        &[OPENSSL, POSTGRES, PYTHON],
         operations::capture,
     ),
     in_python(
@@ -180,6 +189,13 @@ pub const DEEP: &[Phase] = &[
         "the connectors in the box, with peers and under faults",
         &[JAVA, MARIADB, POSTGRES, PYTHON],
         connectors::deep,
+    ),
+    in_python(
+        "mysql",
+        900,
+        "random tables through Connect into Oracle's MySQL",
+        OF_MYSQL,
+        connectors::mysql_deep,
     ),
     phase(
         "sql",
@@ -262,7 +278,7 @@ pub const DEEP: &[Phase] = &[
         "ec2",
         900,
         "Terraform against a mock, and the user data",
-        &[CURL, IP, PYTHON],
+        &[CURL, IP, NFTABLES, PYTHON],
         operations::ec2,
     ),
     phase(

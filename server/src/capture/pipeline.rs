@@ -140,7 +140,8 @@ impl Pipeline {
 
     /// Sets how a capture connects to its source and target databases. Fails if that would point an
     /// existing capture at another database. `None` keeps the stored settings, except that the
-    /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords.
+    /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords,
+    /// and that the demands of `PGSSLMODE` and its like are added.
     pub(super) fn apply_connection_settings(
         &mut self,
         source: Option<Keys>,
@@ -154,6 +155,13 @@ impl Pipeline {
                 "the capture {} has another source or target: choose another name",
                 self.name
             ));
+        }
+
+        if let (Some(stored), None) = (&mut self.source, &source) {
+            Source::obey_environment(stored)?;
+        }
+        if let (Some(stored), None) = (&mut self.target, &target) {
+            Target::obey_environment(stored)?;
         }
 
         let new = [self.initial_source_config(), self.new_sink()];
@@ -439,7 +447,7 @@ impl Pipeline {
         topics: &[String],
     ) -> Result<Vec<(SourceTable, CopyStatus)>, String> {
         let mut awaited = None;
-        let mut signalled = Instant::now();
+        let mut signalled: Option<Instant> = None;
         let mut healthy = Instant::now();
         let prefix = format!("capture.{}.", self.name);
         let mut caught_up = None;
@@ -449,10 +457,15 @@ impl Pipeline {
         };
 
         loop {
-            if source.has_slot()? && (awaited.is_none() || signalled.elapsed() > SIGNAL_INTERVAL) {
+            // A signal reaches the connector only through a slot that is older than it.
+            let has_slot = source.has_valid_slot()?;
+            let is_due = signalled.is_none_or(|time| time.elapsed() > SIGNAL_INTERVAL);
+            if !has_slot {
+                signalled = None;
+            } else if is_due {
                 let lsn = source.signal(if awaited.is_none() { topics } else { &[] })?;
                 awaited = awaited.or(Some(lsn));
-                signalled = Instant::now();
+                signalled = Some(Instant::now());
             }
 
             sleep(POLL_INTERVAL);
@@ -511,7 +524,7 @@ impl Pipeline {
             let count = captured().count();
             let rows = captured().map(|(_, copy)| copy.rows).sum::<u64>();
             display.progress(&match behind.first() {
-                Some((next, _)) if awaited.is_some() => format!(
+                Some((next, _)) if has_slot => format!(
                     "{} of {count} tables, {rows} rows; waiting for {}",
                     count - behind.len(),
                     next.name
@@ -620,7 +633,7 @@ impl Pipeline {
 
 /// Says where the password comes from, if the database's error is about one.
 fn with_password_advice(why: String) -> String {
-    if why.contains("password") {
+    if why.contains("password") && why.contains("SQLSTATE") {
         format!("{why}; the password is that in the URL, or else PGPASSWORD")
     } else {
         why

@@ -17,14 +17,14 @@ const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
 
 pub fn gate(given: &Given) -> Outcome {
     run(
-        unittest("env", "clusters scaling parts part_logins")?,
+        unittest("env", "clusters scaling parts part_logins open_ports")?,
         given.limit,
     )
 }
 
 pub fn copies(given: &Given) -> Outcome {
     run(
-        unittest("env", "tables databases polls copies")?,
+        unittest("env", "tables databases polls copies mariadb_copies")?,
         given.limit,
     )
 }
@@ -33,15 +33,16 @@ pub fn capture(given: &Given) -> Outcome {
     run(
         unittest(
             "env",
-            "capture capture_source capture_migrations capture_generated current_rows",
+            "capture capture_source capture_security capture_migrations capture_generated current_rows",
         )?,
         given.limit,
     )
 }
 
-/// Ten minutes of migrations, after which DuckDB reads the lake, and an upgrade from the last
-/// release.
+/// Slots that expire, ten minutes of migrations, after which DuckDB reads the lake, and an upgrade
+/// from the last release.
 pub fn capture_deep(given: &Given) -> Outcome {
+    capture_expiry(given)?;
     tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
     let launcher = format!("env OTTLA_TEST_SEED={} OTTLA_TEST_SECONDS=600", given.seed);
     let mut test = unittest(&launcher, "capture_generated current_rows capture_upgrade")?;
@@ -50,6 +51,27 @@ pub fn capture_deep(given: &Given) -> Outcome {
         "OTTLA_RELEASED",
         released::binary(released::LATEST_RELEASE, tools::INSTALL_MAX)?,
     );
+    run(test, given.limit)
+}
+
+/// Only PostgreSQL 18 lets idle slots expire, and Debian's is older.
+fn capture_expiry(given: &Given) -> Outcome {
+    if !system::succeeds("command -v micromamba && unshare --user true") {
+        phase::skip(
+            "capture",
+            "PostgreSQL 18 needs micromamba and user namespaces",
+        );
+        return Ok(());
+    }
+
+    let mut path = tools::from_conda("postgresql-18", "postgresql=18")?
+        .join("bin")
+        .into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    // PostgreSQL refuses to run as root, and no other user may be able to read `.tools`.
+    let mut test = unittest("unshare --map-user=1000 --map-group=1000", "capture_expiry")?;
+    test.env("PATH", path);
     run(test, given.limit)
 }
 
@@ -174,7 +196,7 @@ pub fn ec2(given: &Given) -> Outcome {
     }
 
     let mut test = unittest("unshare --mount --net", "ec2")?;
-    test.env("OTTLA_TOFU", from_conda("tofu", TOFU)?);
+    test.env("OTTLA_TOFU", tools::from_conda("tofu", TOFU)?);
     test.env(
         "OTTLA_RELEASED",
         released::binary(released::RELEASE, given.limit)?,
@@ -185,7 +207,10 @@ pub fn ec2(given: &Given) -> Outcome {
 
 pub fn tiers(given: &Given) -> Outcome {
     run(
-        unittest("env", "tiers damage folders recovery health journal")?,
+        unittest(
+            "env",
+            "tiers buckets damage folders recovery health journal",
+        )?,
         given.limit,
     )
 }
@@ -221,20 +246,9 @@ pub fn with_stores(mut test: Command) -> Outcome<Command> {
     );
     test.env(
         "OTTLA_WEED",
-        from_conda("seaweedfs", "seaweedfs=4.18")?.join("bin/weed"),
+        tools::from_conda("seaweedfs", "seaweedfs=4.18")?.join("bin/weed"),
     );
     Ok(test)
-}
-
-fn from_conda(name: &str, packages: &str) -> Outcome<PathBuf> {
-    tools::installed(name, packages, |place| {
-        let mut create = command(
-            format!("micromamba create --yes --channel conda-forge {packages} --prefix").split(' '),
-        );
-        create.arg(place.join("env"));
-        run(create, tools::INSTALL_MAX)
-    })?;
-    Ok(tools::folder().join(name).join("env"))
 }
 
 pub fn tutorial(given: &Given) -> Outcome {
@@ -251,7 +265,7 @@ pub fn manual(given: &Given) -> Outcome {
     run(python("env", "manual")?, given.limit)
 }
 
-fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
+pub fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
     python(launcher, &format!("unittest --verbose {modules}"))
 }
 
