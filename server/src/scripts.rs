@@ -10,8 +10,7 @@ use ottla_broker::system;
 use ottla_tools::ZOOKEEPER_SHELL;
 
 use crate::output::{print_failure, print_success};
-use crate::serve;
-use crate::{classes, parts, tools};
+use crate::{classes, parts, serve, tools};
 
 /// The script that starts a broker from a `server.properties`.
 pub const KAFKA_START: &str = "kafka-server-start";

@@ -1,12 +1,11 @@
 //! The caption above the picture: the last event, or the cluster's state.
 
-use crate::clients;
 use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{
     Event, Fate, Headline, Moment, MomentKind, PartitionView, TopicView, View, Wording,
 };
-use crate::quorum;
+use crate::{clients, quorum};
 
 /// The time before a less important event may replace a caption, in virtual µs.
 const STAYS_US: u64 = 4_000_000;

@@ -3,8 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::i18n::Lang;
-use crate::playground::Course;
-use crate::playground::{Input, Lesson, LessonText, Recording};
+use crate::playground::{Course, Input, Lesson, LessonText, Recording};
 
 /// The file of the lesson that is listed first, as lesson 0. In a link 0 means no lesson.
 pub const FIRST_STEPS: u8 = 100;

@@ -11,8 +11,9 @@ use crate::shell::{Failure, Outcome, command, run};
 use crate::{suites, tools};
 
 /// The oldest release, from which the tests upgrade clusters.
-pub const RELEASE: &str = "c7873ddf";
-pub const LATEST_RELEASE: &str = "aeaa4351";
+pub const OLDEST_RELEASE: &str = "c7873ddf";
+/// The release whose captures installed triggers. The soak begins with it too.
+pub const RELEASE_0_1_1: &str = "aeaa4351";
 /// Release 0.1.2.
 pub const LAST_RELEASE: &str = "39d1116f";
 

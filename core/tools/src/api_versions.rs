@@ -10,14 +10,13 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use super::KAFKA_VERSION;
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec};
 use super::partitions::ask_metadata;
 use super::runner::{Next, Runner, Steps};
-use super::{Environment, Exit, ToolCx};
+use super::{Environment, Exit, KAFKA_VERSION, ToolCx};
 
 const MANUAL: Manual = Manual {
     about: "This tool helps to retrieve broker version information.",

@@ -11,14 +11,13 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesResponse};
 
-use super::KAFKA_VERSION;
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{OptionSpec, Options, flag, value};
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
-use super::{Environment, Exit, Output, ToolCx};
+use super::{Environment, Exit, KAFKA_VERSION, Output, ToolCx};
 
 const METADATA: OptionSpec = value(
     "metadata",

@@ -2,7 +2,7 @@
 //! and its region.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod adapter;
 mod address;
@@ -51,7 +51,6 @@ pub struct Settings<'a> {
 
 /// A field of [`Settings`], so that an error can name the caller's key for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields have them")]
 pub enum Setting {
     Name,
     Region,

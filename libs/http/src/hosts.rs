@@ -77,7 +77,6 @@ pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
 /// Lists the client and proxy addresses in a request's `Forwarded` and `X-Forwarded-For` headers,
 /// followed by the connection's peer, `client`. An address that a proxy hides is `None`. ACLs must
 /// allow every address, so forging a header gains nothing.
-#[doc(hidden)]
 pub fn addresses(client: IpAddr, headers: &HeaderMap) -> Vec<Option<IpAddr>> {
     const HOPS_MAX: usize = 8;
     let entries = |name| {
@@ -117,7 +116,6 @@ pub fn addresses(client: IpAddr, headers: &HeaderMap) -> Vec<Option<IpAddr>> {
 
 /// Formats a request's client and proxy addresses as the value of a `Forwarded` header (RFC 7239).
 /// `None` is written as `unknown`.
-#[doc(hidden)]
 pub fn forwarded(addresses: &[Option<IpAddr>]) -> String {
     let entry = |address: &Option<IpAddr>| match address {
         Some(IpAddr::V4(address)) => format!("for={address}"),

@@ -10,8 +10,7 @@ use std::task::{Context, Poll};
 use futures_core::Stream;
 use ottla_base::time::Instant;
 use ottla_client::assignor::TopicPartition as Place;
-use ottla_client::consumer::OpenBatch;
-use ottla_client::consumer::{self, CommitId, ConsumerOptions, Rebalance};
+use ottla_client::consumer::{self, CommitId, ConsumerOptions, OpenBatch, Rebalance};
 use ottla_client::{ConsumerConfig, ConsumerEvent, Session};
 use ottla_link::process::rng;
 use ottla_protocol::ErrorCode;
@@ -120,7 +119,6 @@ impl Consumer {
         let options = ConsumerOptions {
             buffered_records_max: usize::MAX,
             coordinator_backoff_ms: settings.session.retry_backoff_ms.max(1),
-            ..Default::default()
         };
 
         let has_group = settings.membership.is_some();

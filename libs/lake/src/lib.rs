@@ -5,7 +5,7 @@
 //! whatever happens to the writers.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs, unreachable_pub)]
+#![warn(unreachable_pub)]
 
 mod captures;
 mod catalog;
@@ -14,7 +14,6 @@ mod columns;
 mod decoder;
 mod endpoint;
 mod error;
-#[doc(hidden)]
 pub mod fuzz;
 mod keys;
 mod lake;
@@ -29,7 +28,6 @@ mod writer;
 use ottla_link::command::Command;
 
 /// The commands of the binary.
-#[doc(hidden)]
 pub const COMMANDS: &[Command] = &[Command {
     name: "lake",
     help: settings::HELP,
@@ -37,7 +35,6 @@ pub const COMMANDS: &[Command] = &[Command {
 }];
 
 /// The keys of its commands, for `--help` and `ottla config`.
-#[doc(hidden)]
 pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];
 
 /// Runs `ottla lake`: a client subcommand if the arguments name one, and otherwise the server.

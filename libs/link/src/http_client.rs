@@ -68,7 +68,6 @@ impl Client {
 
     /// Creates a client with explicit settings for TLS, proxies, the connect timeout and the
     /// connection pool.
-    #[doc(hidden)]
     pub fn with_pool(
         tls: rustls::ClientConfig,
         proxies: Proxies,
@@ -89,7 +88,6 @@ impl Client {
 
     /// Returns an HTTP client builder whose connection pool has the default idle timeout and limit
     /// on idle connections.
-    #[doc(hidden)]
     pub fn pool() -> legacy::Builder {
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder

@@ -8,10 +8,9 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_auth::Keys;
-use ottla_auth::SecurityProtocol;
 use ottla_auth::jaas::{self, Module};
 use ottla_auth::login::{Login, Progress};
+use ottla_auth::{Keys, SecurityProtocol};
 use ottla_client::network::Target;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};

@@ -10,9 +10,8 @@ use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
 use ottla_base::tree::IntoTree as _;
-use ottla_kafka::OpenBatch;
 use ottla_kafka::admin::OffsetSpec;
-use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, TopicPartition};
+use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, OpenBatch, TopicPartition};
 use tokio::time::timeout;
 
 pub(crate) use self::gate::Gate;

@@ -9,7 +9,6 @@ mod lake;
 mod login;
 pub mod metrics;
 pub mod page;
-#[doc(hidden)]
 pub mod parts;
 mod rights;
 pub mod tunnel;

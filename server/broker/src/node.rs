@@ -23,19 +23,17 @@ use tokio::sync::watch;
 
 use self::network::Network;
 use crate::driver::dispatcher::Dispatcher;
-use crate::driver::{Clock, Driver, Surroundings};
-use crate::driver::{disks, metrics};
+use crate::driver::{Clock, Driver, Surroundings, disks, metrics};
 use crate::http::parts::Parts;
 use crate::http::visitors::Visitors;
 use crate::http::{self, Web, page};
 use crate::listeners::kafka::{KafkaListener, Limits, Stops};
 use crate::listeners::zookeeper;
-use crate::logging;
 use crate::memory::Memory;
 use crate::security::warning::{self, Port};
 use crate::store::FileStore;
 use crate::store::lock::{self, DirectoryLocks};
-use crate::system;
+use crate::{logging, system};
 use ottla_link::compressors::compressors;
 
 /// How long clients may take to see that a stopping node has closed their connections.

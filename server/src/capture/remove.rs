@@ -1,7 +1,6 @@
 //! `--remove`.
 
-use ottla_connectors::exact_copies::Source;
-use ottla_connectors::internal::{drop_slot, has_own_slot, undo_changes};
+use ottla_connectors::exact_copies::{Source, drop_slot, has_own_slot, undo_changes};
 
 use super::pipeline::Pipeline;
 use super::print_line;

@@ -1,9 +1,8 @@
 //! Sets up or resumes a capture: checks the databases, prints the plan, and carries it out.
 
-use ottla_connectors::exact_copies::{Findings, Source, Target};
-use ottla_connectors::internal::{
-    drop_slot, has_administrators_publication, has_own_slot, names_of_others, prepare_publication,
-    refused_guard_statement, undo_changes,
+use ottla_connectors::exact_copies::{
+    Findings, Source, Target, drop_slot, has_administrators_publication, has_own_slot,
+    names_of_others, prepare_publication, refused_guard_statement, undo_changes,
 };
 
 use super::pipeline::Pipeline;

@@ -2,7 +2,6 @@
 //! UpdateFeatures, nodes that are not there, and frames that are none.
 
 use ottla_node::broker::api::kept_from;
-use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -11,7 +10,7 @@ use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{
-    AddRaftVoterRequest, AlterReplicaLogDirsRequest, DescribeClusterRequest,
+    AddRaftVoterRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, DescribeClusterRequest,
     DescribeLogDirsRequest, DescribeQuorumRequest, ListConfigResourcesRequest,
     RemoveRaftVoterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
     UpdateFeaturesRequest,

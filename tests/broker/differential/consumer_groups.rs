@@ -1,7 +1,6 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe, and the older group APIs on consumer groups.
 
 use bytes::Bytes;
-use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::offset_delete_request::{
@@ -11,8 +10,8 @@ use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest as Heartbeat,
-    CreatePartitionsRequest, DescribeGroupsRequest, JoinGroupRequest, ListGroupsRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
+    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, JoinGroupRequest,
+    ListGroupsRequest, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
 };
 use ottla_protocol::records::embedded::consumer_protocol_assignment::TopicPartition;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
-use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -23,7 +22,6 @@ use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_producers_request;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -37,12 +35,13 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
 };
 use ottla_protocol::messages::{
     AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
     DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
     ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
     ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest, OffsetDeleteRequest,
     OffsetForLeaderEpochRequest, SyncGroupRequest, UnregisterBrokerRequest,
+    describe_producers_request,
 };
 use ottla_protocol::{Records, Str, Uuid};
 use ottla_tests::batch::Batch;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -15,8 +14,8 @@ use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeClientQuotasRequest,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, ApiVersionsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeClientQuotasRequest,
     DescribeUserScramCredentialsRequest, FetchRequest, HeartbeatRequest, MetadataRequest,
     ProduceRequest,
 };

@@ -1,16 +1,16 @@
 //! Share groups beyond membership: sessions, records and their acknowledgements, offsets, state.
 
 use ottla_log::record::{Compressors, batches};
-use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DeleteShareGroupStateRequest,
-    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, InitializeShareGroupStateRequest,
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest,
-    ShareFetchRequest, WriteShareGroupStateRequest, alter_share_group_offsets_request as alter,
+    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupStateRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+    InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    WriteShareGroupStateRequest, alter_share_group_offsets_request as alter,
     delete_share_group_offsets_request as delete_offsets,
     delete_share_group_state_request as delete, describe_share_group_offsets_request as describe,
     initialize_share_group_state_request as initialize, read_share_group_state_request as read,

@@ -1,11 +1,11 @@
 //! StreamsGroupHeartbeat and StreamsGroupDescribe.
 
-use ottla_protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
 use ottla_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest as Heartbeat,
+    StreamsGroupTopologyDescriptionUpdateRequest,
 };
 use ottla_protocol::{ApiKey, Str};
 

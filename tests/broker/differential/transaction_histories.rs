@@ -2,7 +2,6 @@
 //! bounds.
 
 use ottla_base::rng::Rng;
-use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -15,7 +14,7 @@ use ottla_protocol::messages::txn_offset_commit_request::{
 use ottla_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
     FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, ListTransactionsRequest,
-    OffsetFetchRequest, ProduceRequest,
+    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_tests::batch::Batch;

@@ -40,10 +40,9 @@ use crate::pace::{self, Rest};
 use crate::playground::own_files::FileRequest;
 use crate::playground::parts::{Board, Boards};
 use crate::playground::{
-    Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording,
-    Subject, TimelineView, View,
+    Annotations, Course, Detail, EdgeView, FlightView, GroupPast, Guide, HistoryView, Input,
+    Lesson, Recording, Subject, TimelineView, View,
 };
-use crate::playground::{Course, Guide};
 use crate::setups::Setup;
 
 const PROMPT: &str = ".terminal.active .entry input";

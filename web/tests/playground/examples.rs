@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_web::i18n::Lang;
 use ottla_web::lessons::all;
-use ottla_web::playground::{Goal, Input, Lesson};
-use ottla_web::playground::{Guide, Typed};
+use ottla_web::playground::{Goal, Guide, Input, Lesson, Typed};
 
 use crate::{begin, chosen_lessons, file, lesson, screens};
 

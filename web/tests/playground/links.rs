@@ -1,7 +1,6 @@
 //! A teacher's check of the links that her students send.
 
-use ottla_web::playground::{Outcome, check};
-use ottla_web::playground::{Session, type_lines};
+use ottla_web::playground::{Outcome, Session, check, type_lines};
 
 use crate::{begin, file, lesson};
 

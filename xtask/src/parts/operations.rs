@@ -49,7 +49,7 @@ pub fn capture_deep(given: &Given) -> Outcome {
     test.env("OTTLA_ENGINES", tools::folder());
     test.env(
         "OTTLA_RELEASED",
-        released::binary(released::LATEST_RELEASE, tools::INSTALL_MAX)?,
+        released::binary(released::RELEASE_0_1_1, tools::INSTALL_MAX)?,
     );
     run(test, given.limit)
 }
@@ -157,7 +157,7 @@ pub fn upgrades(given: &Given) -> Outcome {
     test.env("OTTLA_TOOLS", tools::folder());
     test.env(
         "OTTLA_RELEASED",
-        released::binary(released::RELEASE, given.limit)?,
+        released::binary(released::OLDEST_RELEASE, given.limit)?,
     );
     run(test, given.limit)
 }
@@ -179,7 +179,7 @@ pub fn soak(arguments: &[&str]) -> Outcome {
     let mut soak = python_with(&bench::optimised()?, "env", &format!("soak {minutes}"))?;
     soak.arg(&results).env(
         "OTTLA_RELEASED",
-        released::binary(released::LATEST_RELEASE, tools::INSTALL_MAX)?,
+        released::binary(released::RELEASE_0_1_1, tools::INSTALL_MAX)?,
     );
 
     let outcome = run(soak, Duration::from_mins(minutes.into()) + MARGIN);
@@ -199,9 +199,9 @@ pub fn ec2(given: &Given) -> Outcome {
     test.env("OTTLA_TOFU", tools::from_conda("tofu", TOFU)?);
     test.env(
         "OTTLA_RELEASED",
-        released::binary(released::RELEASE, given.limit)?,
+        released::binary(released::OLDEST_RELEASE, given.limit)?,
     )
-    .env("OTTLA_RELEASE", released::RELEASE);
+    .env("OTTLA_RELEASE", released::OLDEST_RELEASE);
     run(test, given.limit)
 }
 

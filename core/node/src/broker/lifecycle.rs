@@ -24,9 +24,8 @@ use self::stalls::Stalls;
 use super::{Message, RequestContext, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::config::BrokerConfig;
-use crate::controller::Incarnation;
 use crate::controller::{
-    ControllerEvent, ControllerRequest, ControllerResponse, registration_request,
+    ControllerEvent, ControllerRequest, ControllerResponse, Incarnation, registration_request,
 };
 use crate::coordinator::Token;
 use crate::machine::{Cx, Effect, Machine};

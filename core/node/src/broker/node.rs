@@ -29,8 +29,7 @@ use super::{
 };
 use crate::broker::log_dirs::{Checkpoints, LogDirs, LogDirsEvent};
 use crate::config::BrokerConfig;
-use crate::controller::Incarnation;
-use crate::controller::{self, ControllerEvent, MetadataReplica};
+use crate::controller::{self, ControllerEvent, Incarnation, MetadataReplica};
 use crate::machine::{Cx, Effect, Machine};
 use crate::metadata::{MetadataImage, Published};
 use crate::quorum::{self, CheckOutcome, OpenError, Purpose};

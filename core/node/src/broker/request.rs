@@ -13,9 +13,8 @@ use super::api::{self, Supported};
 use super::gate::Amendment;
 use crate::controller::Received;
 use crate::machine::{Chunk, Frame};
-use crate::request::RequestContext;
 use crate::request::bounds::{self, ELEMENTS_MAX, MESSAGE_BYTES_MAX};
-use crate::request::envelope;
+use crate::request::{RequestContext, envelope};
 
 /// The room that the encoding of a response starts with, which most need not outgrow.
 const USUAL_RESPONSE_BYTES: usize = 256;

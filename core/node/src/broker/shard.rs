@@ -32,8 +32,7 @@ use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_log::LogStore;
-use ottla_log::spare_foreign_files;
+use ottla_log::{LogStore, spare_foreign_files};
 use ottla_protocol::Str;
 
 use self::cold_reads::ColdReads;

@@ -4,17 +4,16 @@
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
 
-use super::SecurityProtocol;
 use super::authorizer::Authorizer;
 use super::error::ConfigError;
 use super::fields::{Password, config_struct};
 use super::listener::{Listener, parse_listeners, parse_protocol_map};
 use super::network::is_of_network;
-use super::rules;
 use super::settings::{Notice, Origin, Resolved, Setting, Settings, StartError, is_security_key};
 use super::topic::TopicConfig;
 use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
+use super::{SecurityProtocol, rules};
 
 config_struct! {
     /// A broker's effective configuration. Times are milliseconds and sizes bytes unless the name

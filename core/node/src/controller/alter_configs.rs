@@ -1,7 +1,6 @@
 //! IncrementalAlterConfigs and AlterConfigs.
 
-use ottla_base::tree::IntoTree as _;
-use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_protocol::messages::alter_configs_response::{self, AlterConfigsResponse};
 use ottla_protocol::messages::incremental_alter_configs_request::{

@@ -1,7 +1,6 @@
 //! [`MetadataDelta`]: what changed between two images.
 
-use ottla_base::tree::IntoTree as _;
-use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_protocol::{Str, Uuid};
 
 use super::configs::{ConfigResource, ConfigResourceType};

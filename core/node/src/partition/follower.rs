@@ -18,8 +18,7 @@ use bytes::Bytes;
 use ottla_base::planted::Mutation;
 use ottla_log::file_names::stray_dir;
 use ottla_log::{LogError, LogStore};
-use ottla_protocol::ErrorCode;
-use ottla_protocol::Uuid;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Partition, Role};
 use crate::effect::{Cx, Effect};

@@ -47,8 +47,7 @@ use crate::coordinator::{Producer, ReplayAt};
 use crate::effect::{Cx, SyncTarget};
 use crate::metrics::{MeasuredReplica, Meters};
 use crate::partition::api::{ActiveProducer, Bounds};
-use crate::partition::log_dir::PartitionMessage;
-use crate::partition::log_dir::{LogDirState, PartitionOffsets};
+use crate::partition::log_dir::{LogDirState, PartitionMessage, PartitionOffsets};
 use crate::remote::METADATA_TOPIC;
 
 /// A data record or a transaction marker that is read while a partition's log is replayed.

@@ -7,17 +7,16 @@ use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
 use ottla_log::file_list::set_unlisted_aside;
 use ottla_log::{
-    LogError, LogStore, OpenLog, Recovery, StoreError, file_names, log_start, partition_metadata,
+    LogError, LogStore, OpenLog, Recovery, StoreError, file_names, foreign_files, log_start,
+    partition_metadata, superseded_segments, sync_set_aside,
 };
-use ottla_log::{foreign_files, superseded_segments, sync_set_aside};
 use ottla_protocol::Uuid;
 
 use super::{Partition, PeerCleaning, RemoteDamage, Role, log_config, rules};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::effect::{Cx, Effect};
 use crate::metrics::Meters;
-use crate::partition::log_dir::PartitionMessage;
-use crate::partition::log_dir::{self, PartitionOffsets};
+use crate::partition::log_dir::{self, PartitionMessage, PartitionOffsets};
 
 /// A partition whose log is being opened and recovered. The work is done in steps, which the caller
 /// repeats until the log is open.

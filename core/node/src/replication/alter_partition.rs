@@ -1,8 +1,7 @@
 //! AlterPartition: sends the leaders' ISR proposals to the controller (KIP-497, 841, 903).
 
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::tree::BTreeMap;
-use ottla_base::tree::IntoTree as _;
+use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AlterPartitionResponse;
 use ottla_protocol::messages::alter_partition_request::{

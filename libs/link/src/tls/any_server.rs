@@ -13,7 +13,6 @@ use super::signature::Algorithm;
 use super::trust::{check_handshake, refuse};
 
 /// Turns off every check of the server's certificate.
-#[doc(hidden)]
 pub fn trust_any_server(config: &mut ClientConfig) {
     let verifier = AcceptAnyServer(config.crypto_provider().signature_verification_algorithms);
     config

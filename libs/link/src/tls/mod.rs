@@ -4,7 +4,6 @@
 mod any_server;
 mod certificate;
 mod der;
-#[doc(hidden)]
 pub mod fuzz;
 mod hash;
 mod host;
@@ -40,7 +39,6 @@ use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;
 pub use self::settings::authorities_as_pem;
-#[doc(hidden)]
 pub use self::settings::java_trust_store_path;
 pub(crate) use self::settings::use_java_key_store;
 pub(crate) use self::trust::in_words;
@@ -113,7 +111,6 @@ impl Acceptor {
     }
 
     /// Offers these protocols by ALPN, the first one by preference.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_protocols(mut self, protocols: &[&str]) -> Self {
         Arc::make_mut(&mut self.config).alpn_protocols =
@@ -122,7 +119,6 @@ impl Acceptor {
     }
 
     /// Returns the rustls configuration, for a library that does its own handshakes.
-    #[doc(hidden)]
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config)
     }
@@ -157,7 +153,6 @@ impl Acceptor {
 
 impl Connector {
     /// Returns the rustls configuration, for a library that does its own handshakes.
-    #[doc(hidden)]
     pub fn config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.0)
     }

@@ -3,12 +3,11 @@
 use serde_json::{Value as Json, json};
 
 use super::{Executor, Found, Host, Permission};
-use crate::Error;
-use crate::Notice;
 use crate::bounded::Options;
 use crate::catalog::{Column, PersistentQuery, Role, Source};
 use crate::entity::{self, explained, fields};
 use crate::syntax::{Name, Select, SourceKind, Statement};
+use crate::{Error, Notice};
 
 impl<H: Host> Executor<'_, H> {
     /// Executes `DESCRIBE` for a stream, table or topic, and returns ksqlDB's `sourceDescription`

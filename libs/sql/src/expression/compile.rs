@@ -9,8 +9,7 @@ use super::predicate::PartialComparison;
 use super::{Expression, Frame, Node, Operation, Scope, arithmetic, cast, postgres};
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
 use crate::values::SessionZone;
-use crate::{Error, Result, Type, Value};
-use crate::{Label, functions};
+use crate::{Error, Label, Result, Type, Value, functions};
 
 /// A compiler of parsed SQL expressions into typed nodes for evaluation. It resolves names in a
 /// scope, and records which columns are used.

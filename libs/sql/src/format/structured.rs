@@ -2,8 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ottla_schema::json::Decoder;
-use ottla_schema::json::RowDecoder;
+use ottla_schema::json::{Decoder, RowDecoder};
 use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Origin};
 use ottla_schema::{DataError, Schema};
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_client::ConsumerRecord;
-use ottla_streams::LiveInput;
-use ottla_streams::{Decoder, Lookahead, Serde, StreamsConfig, Topology, TopologyTest, is_ahead};
+use ottla_streams::{
+    Decoder, LiveInput, Lookahead, Serde, StreamsConfig, Topology, TopologyTest, is_ahead,
+};
 
 use super::aggregation::{DAY_MS, grace_ms};
 use super::ends::SourceDecoder;

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 use ottla_base::json::quoted;
 use ottla_client::{LinkEvent, Session, SessionConfig, Target};
 use ottla_log::meta_properties::META_PROPERTIES;
-use ottla_node::config::BrokerConfig;
-use ottla_node::config::parse_properties;
 use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
+use ottla_node::config::{BrokerConfig, parse_properties};
 use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_node::quorum::{
     FirstVoters, FormatOptions, bootstrap_servers, log_dirs, other_controllers,

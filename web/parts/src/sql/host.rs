@@ -10,13 +10,12 @@ use std::task::{self, Poll, Waker};
 
 use ottla_base::tree::IntoTree as _;
 use ottla_client::ConsumerRecord;
-use ottla_sql::Notice;
 use ottla_sql::catalog::{Catalog, PersistentQuery};
 use ottla_sql::command::TopicFacts;
 use ottla_sql::executor::{Executor, Host, Status, Topics};
 use ottla_sql::run::Environment;
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
-use ottla_sql::{Error, Result};
+use ottla_sql::{Error, Notice, Result};
 
 use super::PORT;
 use super::scan::Scan;

@@ -13,10 +13,9 @@ use ottla_sql::catalog::{Catalog, PersistentQuery};
 use ottla_sql::run::{Environment, Incident, Lookup, Materialization};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
 use ottla_state_topic::{Barrier, StateTopic};
-use ottla_streams::Wait;
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
-use ottla_streams::{State, StreamsConfig};
+use ottla_streams::{State, StreamsConfig, Wait};
 use ottla_tools::{ToolCx, ToolEvent};
 
 use super::admin::{Admin, AdminRequest};

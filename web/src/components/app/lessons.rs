@@ -10,8 +10,7 @@ use crate::components::steps::FirstSteps;
 use crate::i18n::{Lang, Text};
 use crate::infra::address::{OWN_LESSON, progress};
 use crate::lessons::{self, FIRST_STEPS, Step};
-use crate::playground::{Chapter, Entry, Typed};
-use crate::playground::{Lesson, LessonText, ProgressView};
+use crate::playground::{Chapter, Entry, Lesson, LessonText, ProgressView, Typed};
 use crate::setups::Setup;
 
 /// The page shown in the playground's left column: a lesson, the list of lessons or the sample

@@ -18,9 +18,8 @@ use crate::infra::{document, files, work};
 use crate::layout::NARROW;
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Looked, Report};
-use crate::playground::Guide;
 use crate::playground::own_files::FileRequest;
-use crate::playground::{EdgeView, FlightView, Input, Sheet, View};
+use crate::playground::{EdgeView, FlightView, Guide, Input, Sheet, View};
 use crate::setups::Setup;
 use crate::{attached, pace};
 

@@ -11,9 +11,8 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ShareGroupDescribeRequest,
-    ShareGroupDescribeResponse,
+    ShareGroupDescribeResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
-use ottla_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, group, group_heartbeat};

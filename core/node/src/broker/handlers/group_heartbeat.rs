@@ -6,11 +6,10 @@ mod form;
 use bytes::Bytes;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
-use ottla_protocol::messages::StreamsGroupHeartbeatResponse;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, CreateTopicsRequest, CreateTopicsResponse,
-    ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
+    ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
 use ottla_protocol::{ErrorCode, Str, messages};
 

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_log::has_overlap;
-use ottla_log::{LogStore, file_names};
+use ottla_log::{LogStore, file_names, has_overlap};
 
 use super::{Shard, topic_config};
 use crate::broker::Message;

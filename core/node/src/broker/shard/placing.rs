@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;
-use ottla_log::foreign_files;
-use ottla_log::{LogStore, partition_metadata};
+use ottla_log::{LogStore, foreign_files, partition_metadata};
 use ottla_protocol::ErrorCode;
 
 use super::{BROKER_CONFIG, Shard, topic_config};

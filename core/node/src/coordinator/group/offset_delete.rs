@@ -11,11 +11,10 @@ use ottla_protocol::messages::offset_delete_response::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::classic_group::ClassicGroupState;
-use super::offsets;
 use super::record::GroupRecord;
 use super::request::GroupResponse;
 use super::state::GroupState;
-use super::{Cx, GroupCoordinator, GroupDecision, GroupKind};
+use super::{Cx, GroupCoordinator, GroupDecision, GroupKind, offsets};
 use crate::coordinator::Token;
 
 impl GroupCoordinator {

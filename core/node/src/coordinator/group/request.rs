@@ -28,8 +28,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{GroupKind, ModernGroup, ShareGroupView, ShareInitialization, ShareStateChange};
-use crate::request::ApiError;
-use crate::request::RequestContext;
+use crate::request::{ApiError, RequestContext};
 
 /// A request to a group's coordinator. The broker has already checked topics and permissions, and
 /// resolved topic names.

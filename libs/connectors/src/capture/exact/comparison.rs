@@ -26,7 +26,6 @@ const ROW_CHARS_MAX: usize = 100;
 type LakeRows<'a> = dyn FnMut(&str, &mut dyn FnMut(&[u8])) -> Result<()> + 'a;
 
 /// The place of the copies.
-// Exhaustive: only Ottla's own command builds it.
 pub enum CopyReader<'a> {
     /// A second PostgreSQL.
     Database(&'a mut Target),

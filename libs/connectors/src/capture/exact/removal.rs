@@ -29,7 +29,6 @@ const PUBLISHED: &str = "SELECT coalesce(tree.relid, c.oid)::oid, p.oid, to_json
 
 /// The outcome of undoing a capture's changes.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Removal {
     /// The statements that were run.
     pub done: Vec<String>,

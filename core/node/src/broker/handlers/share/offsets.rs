@@ -5,7 +5,6 @@ use bytes::Bytes;
 use ottla_base::ids::{TopicIdPartition, grouped};
 use ottla_base::tree::IntoTree as _;
 use ottla_log::LogStore;
-use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as AlteredPartition,
     AlterShareGroupOffsetsResponseTopic as AlteredTopic,
@@ -18,9 +17,10 @@ use ottla_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
 };
 use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
-    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsResponse, ShareGroupHeartbeatResponse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteGroupsRequest,
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    ShareGroupHeartbeatResponse,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 

@@ -18,8 +18,7 @@ use super::modern::{
 use super::{Cx, GroupCoordinator, GroupDecision, GroupResponse};
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
-use crate::request::ApiError;
-use crate::request::RequestContext;
+use crate::request::{ApiError, RequestContext};
 
 /// The shortest heartbeat interval of a member that waits for its assignment.
 const WAITING_INTERVAL_MS_MIN: i32 = 500;

@@ -23,8 +23,7 @@ use super::modern::{
 use super::timers::Timer;
 use super::{Cx, GroupCoordinator, GroupDecision, GroupResponse};
 use crate::coordinator::Token;
-use crate::request::ApiError;
-use crate::request::RequestContext;
+use crate::request::{ApiError, RequestContext};
 
 /// A status code of a StreamsGroupHeartbeat response, numbered as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
