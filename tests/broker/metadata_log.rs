@@ -88,7 +88,7 @@ fn write_directory() -> PathBuf {
                 ControllerEvent::Request {
                     token,
                     context,
-                    request,
+                    request: Box::new(request),
                     version: None,
                 },
             );

@@ -368,7 +368,7 @@ fn a_client_waits_as_long_as_the_controller_says() {
     let response = ControllerResponse::AlterClientQuotas(answer);
     let event = ConnectionEvent::Controller {
         request: 0,
-        response,
+        response: Box::new(response),
     };
     let effects = world
         .host

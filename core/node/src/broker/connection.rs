@@ -670,14 +670,14 @@ impl<S: LogStore> Machine<S> for Connection<S> {
                 self.resume(cx, request, handlers::Resume::Shard(shard, response));
             }
             ConnectionEvent::Group { request, response } => {
-                self.resume(cx, request, handlers::Resume::Group(response));
+                self.resume(cx, request, handlers::Resume::Group(*response));
             }
             ConnectionEvent::Answered { request, answer } => {
                 self.resume(cx, request, handlers::Resume::Answer(answer));
             }
             ConnectionEvent::Controller { request, response } => {
                 handlers::metadata::created(cx.traces, request, &response);
-                self.resume(cx, request, handlers::Resume::Controller(response));
+                self.resume(cx, request, handlers::Resume::Controller(*response));
             }
             ConnectionEvent::ZooKeeper { request, answer } => {
                 self.resume(cx, request, handlers::Resume::ZooKeeper(answer));

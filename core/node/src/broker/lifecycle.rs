@@ -60,7 +60,7 @@ pub enum LifecycleEvent {
     /// The controller's response to the request with this number.
     Answered {
         request: u64,
-        response: ControllerResponse,
+        response: Box<ControllerResponse>,
     },
     /// The ISR changes that partition leaders propose.
     Proposed(Vec<IsrProposal>),
@@ -310,7 +310,7 @@ impl Lifecycle {
                     self.config.inter_broker_listener_name.as_str(),
                     "",
                 ),
-                request,
+                request: Box::new(request),
                 version: None,
             }));
         number

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_base::ids::{ConnectionId, LogDirId, ShardId, TopicIdPartition};
 use ottla_client::network::LinkEvent;
-use ottla_log::LogStore;
+use ottla_log::{LogStore, MemoryStore};
 use ottla_protocol::ErrorCode;
 
 use super::loggers::Levels;
@@ -17,6 +17,7 @@ use crate::coordinator::Token;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
 use crate::coordinator::share::StateResponse;
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
+use crate::effect::Effect;
 use crate::machine::SyncOutcome;
 use crate::metadata::Published;
 use crate::partition::api::{DataRequest, DataResponse};
@@ -44,6 +45,9 @@ pub enum Message<S: LogStore> {
     /// An event for a log directory's journal.
     Journal(LogDirId, super::journal::JournalEvent<S>),
 }
+
+// Every effect is moved through queues at the size of the largest, so rare large ones are boxed.
+const _: () = assert!(size_of::<Effect<MemoryStore, Message<MemoryStore>>>() <= 208);
 
 /// The response to a broker's internal request, such as one to a coordinator or a partition leader.
 /// Either a shard or a connection may be waiting for it.
@@ -114,14 +118,14 @@ pub enum ConnectionEvent<S: LogStore> {
     /// A group coordinator's response.
     Group {
         request: u64,
-        response: GroupResponse,
+        response: Box<GroupResponse>,
     },
     /// A response from a transaction or share coordinator, or from a share partition.
     Answered { request: u64, answer: Answer },
     /// The controller's response.
     Controller {
         request: u64,
-        response: ControllerResponse,
+        response: Box<ControllerResponse>,
     },
     /// The reply to another ZooKeeper server; `None` if it asked the wrong server. It also reports
     /// whether any consumers keep their group in ZooKeeper; `None` if none do.
@@ -155,7 +159,7 @@ pub enum ShardEvent {
     Group {
         token: Token,
         partition: i32,
-        request: GroupRequest,
+        request: Box<GroupRequest>,
     },
     /// A request for the coordinator on this partition of `__transaction_state`.
     Transaction {
@@ -198,8 +202,7 @@ pub enum ShardEvent {
     Stored(Box<crate::remote::StoreResponse>),
     /// The order to trace the current state, for a new subscriber.
     Survey,
-    /// The order to report the shard's metrics in
-    /// [`Effect::Measured`](crate::machine::Effect::Measured).
+    /// The order to report the shard's metrics in [`Effect::Measured`].
     Measure,
     /// The order to sync all logs and stop.
     Stop,

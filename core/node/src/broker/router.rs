@@ -98,13 +98,20 @@ impl<S: LogStore> From<ControllerNews> for Message<S> {
         };
 
         match connection {
-            ConnectionId::BROKER => Self::Lifecycle(LifecycleEvent::Answered { request, response }),
-            ConnectionId::ZOOKEEPER => {
-                Self::ZooKeeper(ZooKeeperEvent::Informed { request, response })
-            }
+            ConnectionId::BROKER => Self::Lifecycle(LifecycleEvent::Answered {
+                request,
+                response: Box::new(response),
+            }),
+            ConnectionId::ZOOKEEPER => Self::ZooKeeper(ZooKeeperEvent::Informed {
+                request,
+                response: Box::new(response),
+            }),
             _ if connection.shard().is_none() => Self::Connection(
                 connection,
-                ConnectionEvent::Controller { request, response },
+                ConnectionEvent::Controller {
+                    request,
+                    response: Box::new(response),
+                },
             ),
             _ => {
                 let answer = match response {

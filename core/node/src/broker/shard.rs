@@ -511,7 +511,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                     |coordinators| &mut coordinators.groups,
                     token,
                     partition,
-                    request,
+                    *request,
                 );
             }
             ShardEvent::Transaction {

@@ -317,6 +317,8 @@ impl<S: LogStore> MetadataReplica<S> {
                 request,
                 version,
             } => {
+                let request = *request;
+
                 // A client of a controller listener must find the active controller itself, but a
                 // tool may be given any server of ZooKeeper's ensemble.
                 let is_of_controller = self.config.is_controller_listener(&context.listener)

@@ -49,7 +49,7 @@ pub enum ControllerEvent {
         /// The token to send the response with.
         token: Token,
         context: RequestContext,
-        request: ControllerRequest,
+        request: Box<ControllerRequest>,
         /// The client's version, at which the request is forwarded too.
         version: Option<i16>,
     },

@@ -116,7 +116,7 @@ impl<S: LogStore> World<S> {
                     _,
                     ConnectionEvent::Controller { response, .. },
                 )) => {
-                    self.answers.push(response);
+                    self.answers.push(*response);
                 }
                 Effect::Halt { reason } => self.halted = Some(reason),
                 Effect::Incident(..) => {}
@@ -149,7 +149,7 @@ impl<S: LogStore> World<S> {
         self.handle(ControllerEvent::Request {
             token,
             context,
-            request,
+            request: Box::new(request),
             version: None,
         });
     }

@@ -108,7 +108,7 @@ impl<S: LogStore> ZooKeeper<S> {
             .tell(ZooKeeperNews::Inquiry(ControllerEvent::Request {
                 token,
                 context: RequestContext::anonymous("", "/127.0.0.1"),
-                request,
+                request: Box::new(request),
                 version: None,
             }));
     }

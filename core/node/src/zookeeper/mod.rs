@@ -114,7 +114,7 @@ pub enum ZooKeeperEvent {
     /// The controller's response to an inquiry.
     Informed {
         request: u64,
-        response: ControllerResponse,
+        response: Box<ControllerResponse>,
     },
     /// Asks whether any consumer keeps its group here.
     MetOldConsumer(Token),

@@ -79,7 +79,7 @@ fn write_metadata(store: &mut MemoryStore) {
         ControllerEvent::Request {
             token,
             context,
-            request,
+            request: Box::new(request),
             version: None,
         },
     );

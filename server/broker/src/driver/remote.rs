@@ -28,7 +28,7 @@ impl<S: Durable> Cluster for Driver<S> {
                 request: 0,
             },
             context: RequestContext::anonymous(self.config.inter_broker_listener_name.as_str(), ""),
-            request: ControllerRequest::AlterPartitionReassignments(request),
+            request: Box::new(ControllerRequest::AlterPartitionReassignments(request)),
             version: None,
         }));
     }

@@ -58,7 +58,7 @@ impl PartitionCoordinator for GroupCoordinator {
             token.connection,
             ConnectionEvent::Group {
                 request: token.request,
-                response,
+                response: Box::new(response),
             },
         )
     }

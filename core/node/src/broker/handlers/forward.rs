@@ -34,7 +34,7 @@ pub fn ask<S: LogStore>(
         .tell(Message::Controller(ControllerEvent::Request {
             token: env.token(request),
             context: request.context.clone(),
-            request: asked,
+            request: Box::new(asked),
             version: Some(request.version),
         }));
     Outcome::Wait(Box::new(Pending::Controller))

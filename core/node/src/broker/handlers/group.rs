@@ -236,7 +236,7 @@ pub(super) fn send_to_coordinator<S: LogStore>(
             let event = ShardEvent::Group {
                 token,
                 partition,
-                request: asked,
+                request: Box::new(asked),
             };
             env.cx.effects.tell(Message::Shard(env.shard_of(id), event));
             None

@@ -157,7 +157,7 @@ pub(super) fn create_internal_topics<S: LogStore>(
         .tell(Message::Controller(ControllerEvent::Request {
             token: env.token(request),
             context: request.context.clone(),
-            request: ControllerRequest::CreateTopics(create),
+            request: Box::new(ControllerRequest::CreateTopics(create)),
             version: Some(metadata::CREATE_TOPICS_VERSION),
         }));
 

@@ -354,7 +354,7 @@ fn auto_create<S: LogStore>(
                 request: NOBODY,
             },
             context,
-            request: ControllerRequest::CreateTopics(create),
+            request: Box::new(ControllerRequest::CreateTopics(create)),
             version,
         }));
 }

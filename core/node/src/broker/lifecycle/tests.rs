@@ -108,7 +108,7 @@ impl Harness {
                     request,
                     ..
                 })) => {
-                    self.asked.push((token.request, request));
+                    self.asked.push((token.request, *request));
                 }
                 Effect::Tell(Message::Controller(ControllerEvent::Stop)) => {
                     self.said.push("hand over");
@@ -148,7 +148,10 @@ impl Harness {
 
     fn answer(&mut self, response: ControllerResponse) {
         let (request, _) = self.asked.remove(0);
-        self.tell(LifecycleEvent::Answered { request, response });
+        self.tell(LifecycleEvent::Answered {
+            request,
+            response: Box::new(response),
+        });
     }
 
     /// Answers the heartbeat that is under way: what it said.

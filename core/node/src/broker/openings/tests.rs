@@ -371,16 +371,14 @@ fn groups_are_told_to_wait_while_their_partition_is_not_open() {
         let effects = world.handle(ShardEvent::Group {
             token: token(),
             partition: 0,
-            request,
+            request: Box::new(request),
         });
         let code = effects.into_iter().find_map(|effect| match effect {
-            Effect::Tell(Message::Connection(
-                _,
-                ConnectionEvent::Group {
-                    response: GroupResponse::OffsetFetch(response),
-                    ..
-                },
-            )) => Some(response.error_code),
+            Effect::Tell(Message::Connection(_, ConnectionEvent::Group { response, .. }))
+                if let GroupResponse::OffsetFetch(response) = &*response =>
+            {
+                Some(response.error_code)
+            }
             _ => None,
         });
         code.and_then(ErrorCode::from_code)

@@ -179,7 +179,7 @@ impl<S: LogStore> Shard<S> {
                     self.config.inter_broker_listener_name.as_str(),
                     "",
                 ),
-                request: ControllerRequest::CreateTopics(create),
+                request: Box::new(ControllerRequest::CreateTopics(create)),
                 version: None,
             }));
     }
@@ -213,7 +213,7 @@ impl<S: LogStore> Shard<S> {
                             self.config.inter_broker_listener_name.as_str(),
                             "",
                         ),
-                        request: ControllerRequest::NextProducerId,
+                        request: Box::new(ControllerRequest::NextProducerId),
                         version: None,
                     }));
             }

@@ -328,7 +328,7 @@ impl<S: LogStore> Shard<S> {
                     });
                     let event = ConnectionEvent::Group {
                         request: token.request,
-                        response,
+                        response: Box::new(response),
                     };
                     cx.effects
                         .tell(Message::Connection(token.connection, event));

@@ -581,7 +581,7 @@ impl Cluster {
                     self.answers.insert(request, response);
                 }
                 Message::Connection(CLIENT, ConnectionEvent::Group { request, response }) => {
-                    self.group_answers.insert(request, response);
+                    self.group_answers.insert(request, *response);
                 }
                 Message::Connection(connection, event) => {
                     if let Some((connection, _)) = broker.connections.get_mut(&connection) {
@@ -667,7 +667,7 @@ impl Cluster {
         let event = ShardEvent::Group {
             token,
             partition: 0,
-            request,
+            request: Box::new(request),
         };
         self.drive(broker, Message::Shard(ShardId(0), event));
         token.request
