@@ -237,8 +237,8 @@ fn sampled_map_keys<'a>(
 }
 
 /// Finds the distinct calls of certain functions, such as aggregates, in the expressions `outputs`.
-/// `is_wanted` selects the calls; one nested in a selected call is skipped. Column names in
-/// the result are qualified with their source.
+/// `is_wanted` selects the calls; one nested in a selected call is skipped. Column names in the
+/// result are qualified with their source.
 pub(crate) fn find_calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
