@@ -57,11 +57,6 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
     ))
 }
 
-/// Runs a node until it is told to stop.
-pub fn run(config: BrokerConfig, started: Instant) -> ExitCode {
-    to_exit_code(node::run(config, started))
-}
-
 /// Converts an outcome to an exit code, printing the error if there is one.
 pub(crate) fn to_exit_code(outcome: Result<(), String>) -> ExitCode {
     outcome.map_or_else(|sentence| print_failure(&sentence), |()| ExitCode::SUCCESS)

@@ -116,9 +116,11 @@ impl Verdicts {
         }
 
         self.tracker.describe(groups.iter().map(|group| {
-            let mut membership = Membership::default();
-            membership.has_had_members = group.generation > 0;
-            membership.members = group.members.len();
+            let membership = Membership {
+                has_had_members: group.generation > 0,
+                members: group.members.len(),
+                ..Membership::default()
+            };
             (group.id.clone(), membership)
         }));
         self.tracker.retain_unlisted(|_| true);

@@ -84,7 +84,7 @@ impl fmt::Display for Refusal {
 }
 
 /// Returns the error for an API of which the broker and the tool share no version.
-pub(crate) fn unsupported(api: &str) -> Refusal {
+fn unsupported(api: &str) -> Refusal {
     Refusal::new(
         "UnsupportedVersionException",
         format!("The broker does not support a version of {api} that this tool can send"),

@@ -2,7 +2,7 @@
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_client::{Failure, Reply};
+use ottla_client::Reply;
 use ottla_node::config::parse_properties;
 use ottla_protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_protocol::messages::describe_quorum_request::{
@@ -19,7 +19,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::Admin;
 use super::client_config::admin_session;
-use super::failure::{Refusal, refusal, unsupported};
+use super::failure::{Refusal, refusal};
 use super::options::{Options, flag, parsed_id, value};
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};

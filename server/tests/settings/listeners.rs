@@ -182,10 +182,6 @@ fn an_address_without_connections_is_refused_also_after_a_restart() {
     cluster.kill(1);
     cluster.start(1);
     assert!(is_refused() && is_served(port));
-
-    let described = cluster
-        .tool("kafka-configs", "--describe --broker 1", "")
-        .stdout;
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ottla_auth::Keys;
 use ottla_client::{LinkEffect, LinkEvent};
 use ottla_connect_api::Catalogue;
-use ottla_connect_api::host::{InstanceId, ThreadHost};
+use ottla_connect_api::host::ThreadHost;
 use ottla_link::compressors::compressors;
 use ottla_link::connections::{Connections, Timing};
 use ottla_link::link::Dialer;

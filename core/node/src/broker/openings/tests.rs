@@ -374,8 +374,8 @@ fn groups_are_told_to_wait_while_their_partition_is_not_open() {
             request: Box::new(request),
         });
         let code = effects.into_iter().find_map(|effect| match effect {
-            Effect::Tell(Message::Connection(_, ConnectionEvent::Group { response, .. }))
-                if let GroupResponse::OffsetFetch(response) = &*response =>
+            Effect::Tell(Message::Connection(_, ConnectionEvent::Group { ref response, .. }))
+                if let GroupResponse::OffsetFetch(response) = &**response =>
             {
                 Some(response.error_code)
             }

@@ -347,19 +347,18 @@ fn a_topic_on_demand_is_as_the_file_of_the_broker_says() {
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        let created =
-            world
-                .handle(Instant(0), received(VERSION, None, &request))
-                .into_iter()
-                .find_map(|effect| match effect {
-                    Effect::Tell(Message::Controller(ControllerEvent::Request {
-                        request, ..
-                    })) if let ControllerRequest::CreateTopics(create) = &*request => Some((
-                        create.topics[0].num_partitions,
-                        create.topics[0].replication_factor,
-                    )),
-                    _ => None,
-                });
+        let created = world
+            .handle(Instant(0), received(VERSION, None, &request))
+            .into_iter()
+            .find_map(|effect| match effect {
+                Effect::Tell(Message::Controller(ControllerEvent::Request {
+                    ref request, ..
+                })) if let ControllerRequest::CreateTopics(create) = &**request => Some((
+                    create.topics[0].num_partitions,
+                    create.topics[0].replication_factor,
+                )),
+                _ => None,
+            });
         assert_eq!(created, Some(expected));
     }
 }
