@@ -46,7 +46,7 @@ class Request(BaseHTTPRequestHandler):
             self.refuse(403, "SignatureDoesNotMatch")
         elif self.server.is_locked and self.command == "PUT" and checksum != digest:
             self.refuse(400, "InvalidRequest")
-        elif not self.server.is_locked and any("x-amz-checksum" in it.lower() for it in self.headers):
+        elif not self.server.is_locked and any("checksum" in it.lower() for it in self.headers):
             self.refuse(501, "NotImplemented")
         else:
             moto = http.client.HTTPConnection("127.0.0.1", self.server.moto)
@@ -106,13 +106,16 @@ class Buckets(unittest.TestCase):
     def setUp(self) -> None:
         self.place = self.enterContext(folder())
         self.moto = Bucket(self.place)
-        self.moto.client.create_bucket(Bucket=NAME)
+        self.moto.client.create_bucket(Bucket=NAME, ObjectLockEnabledForBucket=True)
         self.gate = self.enterContext(Gate(self.moto.port))
         self.addCleanup(self.gate.shutdown)
         self.by_variables = {"AWS_ENDPOINT_URL": self.gate.url}
         self.by_variables |= {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "word"}
 
     def test_the_usual_variables_reach_a_locked_bucket_in_another_region(self) -> None:
+        rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}
+        lock = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+        self.moto.client.put_object_lock_configuration(Bucket=NAME, ObjectLockConfiguration=lock)
         self.write_everything(self.by_variables)
         self.assertEqual(set(self.gate.refusals), {"PermanentRedirect"})
 

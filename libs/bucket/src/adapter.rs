@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use http::header::AUTHORIZATION;
-use http::{HeaderName, Method, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::Bytes;
 use object_store::ClientOptions;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
@@ -95,18 +95,26 @@ impl Adaptation {
 
     /// Turns a request of `object_store` into the given form.
     async fn amend(&self, mut request: HttpRequest, form: &Form) -> Result<HttpRequest, HttpError> {
-        let refused = if form.has_checksums {
-            Vec::new()
-        } else {
-            checksum_headers(&request)
-        };
-        if refused.is_empty() && form.region == self.configured.region {
+        let checksums = checksum_headers(&request);
+        let headers = request.headers_mut();
+        let is_unchanged = checksums.is_empty() && form.region == self.configured.region;
+        // A session of S3 Express has a key of its own, and needs no amendment.
+        if is_unchanged || headers.contains_key("x-amz-s3session-token") {
             return Ok(request);
         }
 
-        for name in refused {
-            request.headers_mut().remove(name);
+        if !form.has_checksums {
+            for name in checksums {
+                headers.remove(name);
+            }
+        } else if headers.contains_key("x-amz-checksum-sha256") {
+            // AWS's own libraries add this, and some stores with Object Lock look only for it.
+            headers.insert(
+                "x-amz-sdk-checksum-algorithm",
+                HeaderValue::from_static("SHA256"),
+            );
         }
+
         let url = self.in_region(&request.uri().to_string(), &form.region);
         *request.uri_mut() = Uri::try_from(url).map_err(invalid)?;
         self.sign_again(request, &form.region).await
