@@ -45,6 +45,20 @@ class Copies(Polling):
         self.becomes(self.mysql.sql(query.format("times")), self.mysql.sql, query.format("copied"))
         lacks(self.worker.status("from") + self.worker.status("to"), "warnings")
 
+    def test_years_and_bits_are_copied_and_a_decimal_keeps_its_scale(self) -> None:
+        self.mysql.sql("""USE shop;
+            CREATE TABLE films (id int PRIMARY KEY, made year, flags bit(8), price decimal(9,1));
+            CREATE TABLE to_films (id int PRIMARY KEY, made year, flags bit(8), price decimal(5,2));
+            INSERT INTO films VALUES (1, 2006, 129, 100000.5);
+            INSERT INTO to_films VALUES (2, 1999, 1, 1.25)""")
+        polled = {"mode": "bulk", "table.whitelist": "films", "topic.prefix": "to_"}
+        self.worker.put("films", {**self.mysql.jdbc("Source"), **polled})
+        sink = {**self.mysql.jdbc("Sink"), **UPSERT, "topics": "to_films", "auto.evolve": True}
+        self.worker.put("to_films", sink)
+
+        query = "SELECT made, flags + 0, price FROM shop.to_films ORDER BY id"
+        self.becomes(["2006\t129\t100000.50", "1999\t1\t1.25"], self.mysql.sql, query)
+
     def test_a_table_is_read_up_to_its_first_uncommitted_row(self) -> None:
         mysql = self.mysql
         mysql.sql(f"""USE shop; CREATE TABLE a (id serial, at datetime(6) NOT NULL DEFAULT now(6),

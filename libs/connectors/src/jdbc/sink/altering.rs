@@ -79,6 +79,9 @@ fn alter_mysql(alteration: &Alteration, driver: &mut dyn Driver) -> Result<()> {
         .and_then(|(_, rest)| rest.lines().next())
         .ok_or_else(|| refusal("the server does not print its definition"))?;
     let definition = words(line.trim_end_matches(','));
+    if may_be_inexact(&definition) {
+        return Err(refusal("the server may not print its definition exactly"));
+    }
 
     let Some(wider) = &alteration.wider else {
         return driver.run(&format!(
@@ -146,6 +149,23 @@ fn mysql_types(
     Ok(types)
 }
 
+/// Tells whether repeating a printed definition could change it. In a label or a default, the
+/// server prints `?` for an emoji or a byte that is no text, and it rounds a `FLOAT` to six digits.
+fn may_be_inexact(definition: &[&str]) -> bool {
+    const FLOAT_DIGITS: usize = 6;
+    let kind = definition.first().copied().unwrap_or_default();
+    let default = definition
+        .iter()
+        .skip_while(|word| **word != "DEFAULT")
+        .nth(1);
+    let default = default.copied().unwrap_or_default();
+
+    let digits = default.trim_start_matches(['\'', '-', '0', '.']).chars();
+    let digits = digits.take_while(|letter| letter.is_ascii_digit() || *letter == '.');
+    let is_rounded = kind == "float" && digits.filter(char::is_ascii_digit).count() >= FLOAT_DIGITS;
+    is_rounded || kind.contains('?') || default.contains('?')
+}
+
 /// Joins the words of a definition, without its `NOT NULL`.
 fn nullable(definition: &[&str]) -> String {
     let mut words = definition.to_vec();
@@ -204,6 +224,25 @@ fn refusal(reason: &str) -> DatabaseError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_definition_that_the_server_may_have_rounded_or_replaced_is_not_repeated() {
+        for (line, is_inexact) in [
+            ("text NOT NULL DEFAULT (_utf8mb4'????')", true),
+            ("enum('ok','?') NOT NULL", true),
+            (r"varbinary(3) NOT NULL DEFAULT '?\0'", true),
+            ("float NOT NULL DEFAULT '1234570'", true),
+            ("float NOT NULL DEFAULT -0.00123457", true),
+            ("float NOT NULL DEFAULT '0.0015'", false),
+            ("double NOT NULL DEFAULT '0.12345678901234566'", false),
+            (
+                "varchar(4) NOT NULL DEFAULT 0xF09F918D COMMENT 'why?'",
+                false,
+            ),
+        ] {
+            assert_eq!(may_be_inexact(&words(line)), is_inexact, "{line}");
+        }
+    }
 
     #[test]
     fn quoted_words_of_a_definition_stay_as_they_are() {

@@ -47,6 +47,12 @@ pub(super) fn from_value<'a>(
                 .ok()?;
             Some(Cell::Text(String::from_utf8(json).ok()?.into()))
         }
+        // The source reads MySQL's `YEAR` as its first day, as Connector/J does.
+        Value::Date(_) if target.base_type() == "year" => {
+            let date = element(value, schema, target.kind, database)?;
+            let year = date.text()?.strip_suffix("-01-01")?.parse().ok()?;
+            Some(Cell::Integer(year))
+        }
         _ => element(value, schema, target.kind, database),
     }
 }

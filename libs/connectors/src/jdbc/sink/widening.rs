@@ -212,7 +212,9 @@ fn wider_type(
         _ if let Some((own, new)) = rank(own).zip(rank(&new)) => new > own,
         (TypeCategory::Exact(_), TypeCategory::Other) if new.starts_with("decimal") => true,
         (TypeCategory::Exact(own), TypeCategory::Exact(scale)) => {
-            new.starts_with("decimal") && scale >= own && target.type_name != new
+            // The old values keep their decimals.
+            wanted = wanted.replace(&format!(",{scale})"), &format!(",{})", scale.max(own)));
+            new.starts_with("decimal") && !target.type_name.eq_ignore_ascii_case(&wanted)
         }
         (TypeCategory::Exact(0), TypeCategory::Float64) => {
             rank(own).is_some() && !own.starts_with("bigint")
