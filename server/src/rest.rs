@@ -37,6 +37,12 @@ pub(crate) struct RestClient {
     root: &'static str,
     authorization: Option<String>,
     client: Client,
+    /// The settings with the trust store.
+    #[cfg_attr(
+        not(feature = "connect"),
+        expect(dead_code, reason = "only a capture reads them")
+    )]
+    pub(crate) keys: Keys,
 }
 
 impl NodeOptions {
@@ -74,6 +80,7 @@ impl RestClient {
             root,
             authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
             client: Client::direct(has_tls.then(|| Connector::nameless(keys)).transpose()?),
+            keys: keys.clone(),
         })
     }
 

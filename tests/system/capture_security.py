@@ -73,10 +73,12 @@ class Security(Captured):
         self.capture_with(demands, name, *urls)
 
         stored = self.worker.call("GET", f"/connectors/capture-{name}/config").json()
-        kept = [stored[f"database.{key}"] for key in ("sslmode", "sslrootcert", "channelBinding")]
-        self.assertEqual(kept, ["verify-full", str(root), "require"])
+        kept = [stored[f"database.{key}"] for key in ("sslmode", "sslrootpem", "channelBinding")]
+        self.assertEqual(kept, ["verify-full", root.read_text().strip(), "require"])
+        # A worker that is elsewhere, or has file roots, could not read a path.
+        self.assertNotIn("database.sslrootcert", stored)
         sink = self.worker.call("GET", f"/connectors/capture-{name}.to/config").json()
-        has(sink["connection.url"], "sslmode=verify-full", "server.crt", "channelBinding=require")
+        has(sink["connection.url"], "sslmode=verify-full", "sslrootpem=", "channelBinding=require")
 
         has(self.capture_with("PGSSLMODE=disable", name, "--verify"), "The copy equals the source.")
         has(self.capture_with("PGSSLROOTCERT=pg/other.crt", name, "--repair", code=1), "certificate")

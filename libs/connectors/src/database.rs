@@ -10,7 +10,7 @@ use ottla_connect_api::{Error, ErrorKind};
 use ottla_pattern::JavaPattern;
 
 pub(crate) use self::parameters::{Parameters, Refusal};
-pub(crate) use self::security::{AuthMethod, ChannelBinding, FILES, Security, Tls, TlsMode};
+pub(crate) use self::security::{AuthMethod, ChannelBinding, FILES, Root, Security, Tls, TlsMode};
 
 /// The default time limit for connecting and logging in.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -529,7 +529,7 @@ impl Pipeline {
                     count - behind.len(),
                     next.name
                 ),
-                _ => "The slot is being created, which waits for the source's open transactions."
+                _ => "Waiting for the connector to create its slot, after the source's open transactions."
                     .to_owned(),
             });
 

@@ -5,6 +5,7 @@ use ottla_connectors::internal::{
     drop_slot, has_administrators_publication, has_own_slot, names_of_others, prepare_publication,
     refused_guard_statement, undo_changes,
 };
+use ottla_link::tls::save_authorities;
 
 use super::pipeline::Pipeline;
 use super::{format_count, print_line};
@@ -236,7 +237,14 @@ fn await_copies(
         format_count(copied, "table")
     ));
     if let Some(query) = tables.iter().find_map(|(_, copy)| copy.query.as_ref()) {
-        print_line(&format!("DuckDB: {query}"));
+        let trust = match save_authorities(&pipeline.node.url, &pipeline.node.keys) {
+            Ok(Some(file)) => {
+                let file = file.display().to_string().replace('\'', "''");
+                format!("SET ca_cert_file = '{file}'; ")
+            }
+            _ => String::new(),
+        };
+        print_line(&format!("DuckDB: {trust}{query}"));
     }
 
     print_line(&format!(

@@ -295,7 +295,7 @@ fn has_failed(status: &Value) -> bool {
         .any(|instance| instance["state"] == "FAILED")
 }
 
-/// Formats the states of a connector and its tasks, and then the reason of each failure.
+/// Formats the states of a connector and its tasks, and then each failure's reason and warnings.
 fn status_table(status: &Value) -> String {
     let tasks = tasks(status)
         .iter()
@@ -330,6 +330,11 @@ fn status_table(status: &Value) -> String {
         if !reasons.is_empty() {
             text += &format!("\n{name}: {}\n", reasons.join("\n  "));
         }
+
+        let warnings = instance["warnings"].as_array().into_iter().flatten();
+        for warning in warnings.filter_map(Value::as_str) {
+            text += &format!("\n{name} warns: {warning}\n");
+        }
     }
     text
 }
@@ -342,13 +347,15 @@ mod tests {
     fn a_status_names_the_causes_of_a_java_trace() {
         let trace = "ConnectException: Tolerance exceeded\n\tat a.B.c(B.java:1)\nCaused by: DataException: no schema\n\t... 13 more\n";
         let status = json!({
-            "connector": {"state": "RUNNING", "worker_id": "w:8083"},
+            "connector": {"state": "RUNNING", "worker_id": "w:8083", "warnings": ["A slot is lost."]},
             "tasks": [{"id": 0, "state": "FAILED", "worker_id": "w:8083", "trace": trace}],
         });
         let expected = "\
 INSTANCE   STATE    WORKER
 connector  RUNNING  w:8083
 task 0     FAILED   w:8083
+
+connector warns: A slot is lost.
 
 task 0: ConnectException: Tolerance exceeded
   Caused by: DataException: no schema

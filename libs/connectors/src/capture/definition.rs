@@ -131,7 +131,7 @@ fn character_validator(
 }
 
 /// Defines the `database.*` settings.
-fn connection_keys() -> [ConfigKey; 14] {
+fn connection_keys() -> [ConfigKey; 15] {
     let modes = [
         "prefer",
         "disable",
@@ -156,6 +156,7 @@ fn connection_keys() -> [ConfigKey; 14] {
         ),
         text("database.sslrootcert", "A file with the certificates that the server's is checked against.")
             .path(),
+        text("database.sslrootpem", "Those certificates themselves, as PEM."),
         text("database.sslcert", "A file with the client's certificate.").path(),
         text("database.sslkey", "A file with the client's key: PEM, DER or PKCS #12.").path(),
         ConfigKey::password("database.sslpassword").optional().doc("The password of that key."),

@@ -10,6 +10,8 @@ use super::{Parameters, Refusal};
 
 /// The parameters that name files, which a worker has to check before a connector reads them.
 pub(crate) const FILES: [&str; 4] = ["sslrootcert", "serverSslCert", "sslcert", "sslkey"];
+/// Ottla's own parameter with the trusted certificates, for a worker that lacks their file.
+const ROOT_PEM: &str = "sslrootpem";
 const MODE: [&str; 3] = ["sslmode", "ssl-mode", "ssl_mode"];
 const NON_VALIDATING: &str = "org.postgresql.ssl.NonValidatingFactory";
 
@@ -46,7 +48,7 @@ pub(crate) struct Security {
 pub(crate) struct Tls {
     pub(crate) mode: TlsMode,
     /// Without it, the system's authorities are trusted.
-    pub(crate) root_certificate: Option<String>,
+    pub(crate) root: Option<Root>,
     pub(crate) certificate: Option<String>,
     pub(crate) key: Option<String>,
     pub(crate) key_password: Option<String>,
@@ -55,6 +57,14 @@ pub(crate) struct Tls {
     pub(crate) is_direct: bool,
     /// The handshake does not name the host (SNI).
     pub(crate) hides_host: bool,
+}
+
+/// The certificates against which a server's is checked.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Root {
+    File(String),
+    /// The certificates themselves, as `sslrootpem` has them.
+    Pem(String),
 }
 
 /// The use of TLS on a database connection, and how strictly the server is verified, as in
@@ -106,9 +116,12 @@ impl Tls {
         };
 
         let text = |name| parameters.text(name).map(str::to_owned);
+        let root_file = text("sslrootcert").or_else(|| text("serverSslCert"));
         Ok(Self {
             mode,
-            root_certificate: text("sslrootcert").or_else(|| text("serverSslCert")),
+            root: root_file
+                .map(Root::File)
+                .or_else(|| text(ROOT_PEM).map(Root::Pem)),
             certificate: text("sslcert"),
             key: text("sslkey"),
             key_password: text("sslpassword"),

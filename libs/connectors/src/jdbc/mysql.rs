@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use super::driver::{Cell, Driver, PreparedColumn, ResultColumn, RowHandler, SqlType};
 use super::url::ServerUrl;
-use crate::database::{Cause, DatabaseError, KEEPALIVE_IDLE, Result, Tls, TlsMode};
+use crate::database::{Cause, DatabaseError, KEEPALIVE_IDLE, Result, Root, Tls, TlsMode};
 use crate::waiting::{block_unless_stopped, runtime};
 
 /// The statements that stay prepared on one connection. All clients of a server share 16,382.
@@ -104,10 +104,14 @@ impl MySql {
 /// the server lacks it or an I/O error occurs.
 async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
     let file = |path: &String| PathBuf::from(path).into();
+    let root = tls.root.as_ref().map(|root| match root {
+        Root::File(path) => file(path),
+        Root::Pem(text) => text.clone().into_bytes().into(),
+    });
     let identity = tls.certificate.as_ref().zip(tls.key.as_ref());
     let encrypted = SslOpts::default()
-        .with_root_certs(tls.root_certificate.iter().map(file).collect())
-        .with_disable_built_in_roots(tls.root_certificate.is_some())
+        .with_root_certs(Vec::from_iter(root))
+        .with_disable_built_in_roots(tls.root.is_some())
         .with_client_identity(
             identity.map(|(certificate, key)| ClientIdentity::new(file(certificate), file(key))),
         )
@@ -260,8 +264,8 @@ fn read_cell(value: Value, column: &ResultColumn) -> Cell<'static> {
             .map_or_else(|_| text(number.to_string()), Cell::Integer),
         (Value::Float(number), _) => Cell::Float(number.into()),
         (Value::Double(number), _) => Cell::Float(number),
-        (Value::Bytes(bits), SqlType::Int8) => {
-            Cell::Integer(bits.last().map_or(0, |byte| byte.cast_signed().into()))
+        (Value::Bytes(bits), SqlType::Int8 | SqlType::Int16) => {
+            Cell::Integer(bits.last().map_or(0, |byte| (*byte).into()))
         }
         (Value::Bytes(bytes), _) => Cell::Bytes(bytes.into()),
         (Value::Date(year, month, day, hour, minute, second, micros), _) => text(format!(
@@ -283,7 +287,8 @@ fn sql_type(column: &Column) -> SqlType {
     let length = column.column_length();
     match column.column_type() {
         ColumnType::MYSQL_TYPE_TINY if !is_unsigned => SqlType::Int8,
-        ColumnType::MYSQL_TYPE_BIT if length <= 8 => SqlType::Int8,
+        ColumnType::MYSQL_TYPE_BIT if length < 8 => SqlType::Int8,
+        ColumnType::MYSQL_TYPE_BIT if length == 8 => SqlType::Int16,
         ColumnType::MYSQL_TYPE_TINY => SqlType::Int16,
         ColumnType::MYSQL_TYPE_SHORT if !is_unsigned => SqlType::Int16,
         ColumnType::MYSQL_TYPE_SHORT => SqlType::Int32,

@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use super::authentication::authenticate;
 use super::socket::Socket;
 use crate::database::{
-    Cause, ChannelBinding, DatabaseError, Result, Security, Server, Tls, TlsMode,
+    Cause, ChannelBinding, DatabaseError, Result, Root, Security, Server, Tls, TlsMode,
 };
 
 /// The protocol's name in ALPN, without which PostgreSQL refuses a direct handshake.
@@ -71,8 +71,10 @@ fn encrypt(socket: &mut Socket, security: &Security, host: &str) -> Result<()> {
 /// such as `sslmode` and `sslrootcert`.
 fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     let mut keys = Keys::default();
-    if let Some(path) = &tls.root_certificate {
-        keys.set("ssl.truststore.location", path, "sslrootcert");
+    match &tls.root {
+        Some(Root::File(path)) => keys.set("ssl.truststore.location", path, "sslrootcert"),
+        Some(Root::Pem(text)) => keys.set("ssl.truststore.certificates", text, "sslrootpem"),
+        None => {}
     }
     if tls.mode != TlsMode::VerifyFull {
         keys.set("ssl.endpoint.identification.algorithm", "", "sslmode");

@@ -1,10 +1,7 @@
 //! The lines with which `ottla lake add` says how query engines read a table.
 
-use std::fs;
-use std::path::PathBuf;
-
 use ottla_auth::Keys;
-use ottla_link::tls::authorities_as_pem;
+use ottla_link::tls::save_authorities;
 use serde_json::Value as Json;
 
 use super::text;
@@ -37,24 +34,4 @@ pub(super) fn lines(attach: &Json, url: &str, keys: &Keys) -> String {
         Err(why) => advice = format!("\nThe engines must trust the cluster's authority: {why}"),
     }
     format!("\nDuckDB:\n  {duckdb}\nPyIceberg:\n  {python}\nSpark:\n  {spark}{advice}")
-}
-
-/// Writes the authorities that engines need to a file in the user's cache. It has the system's too,
-/// since the tables' files may be at Amazon.
-fn save_authorities(url: &str, keys: &Keys) -> Result<Option<PathBuf>, String> {
-    let Some(address) = url.strip_prefix("https://") else {
-        return Ok(None);
-    };
-    let Some(authorities) = authorities_as_pem(keys)? else {
-        return Ok(None);
-    };
-
-    let host = address.split('/').next().unwrap_or_default();
-    let home = std::env::home_dir().ok_or("there is no home folder to save it in")?;
-    let folder = home.join(".cache/ottla");
-    let file = folder.join(format!("authorities-{}.pem", host.replace(':', "-")));
-    fs::create_dir_all(&folder)
-        .and_then(|()| fs::write(&file, authorities))
-        .map_err(|error| format!("{}: {error}", file.display()))?;
-    Ok(Some(file))
 }

@@ -39,9 +39,9 @@ pub use self::any_server::{server_end_point, trust_any_server};
 use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;
-pub use self::settings::authorities_as_pem;
 #[doc(hidden)]
 pub use self::settings::java_trust_store_path;
+pub use self::settings::save_authorities;
 pub(crate) use self::settings::use_java_key_store;
 pub(crate) use self::trust::in_words;
 use self::trust::{Trust, with_cause};

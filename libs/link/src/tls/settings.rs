@@ -1,5 +1,7 @@
 //! The stores that settings name: `ssl.*`, then Java's system properties, then the system's file.
 
+use std::path::PathBuf;
+
 use ottla_auth::Keys;
 
 use super::certificate::Certificate;
@@ -121,18 +123,30 @@ pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String
     })
 }
 
-/// Returns the trust store of `ssl.truststore.*` and the system's authorities as one file of PEM,
-/// for programs that cannot read Kafka's settings. Returns `None` if the keys name no trust store.
-pub fn authorities_as_pem(keys: &Keys) -> Result<Option<String>, String> {
+/// Saves the trust store for the server at `url` as PEM in the user's cache, for programs that
+/// cannot read Kafka's settings. The file has the system's authorities too, since such a program
+/// takes one file for all servers. Returns `None` without HTTPS or without a trust store.
+pub fn save_authorities(url: &str, keys: &Keys) -> Result<Option<PathBuf>, String> {
+    let Some(address) = url.strip_prefix("https://") else {
+        return Ok(None);
+    };
     let Some(own) = load_store(keys, &["ssl.truststore.certificates"], TRUST_STORE)? else {
         return Ok(None);
     };
     let all = [own.store.trusted, system_authorities().certificates].concat();
-    Ok(Some(
-        all.iter()
-            .map(|trusted| pem("CERTIFICATE", &trusted.der))
-            .collect(),
-    ))
+    let text: String = all
+        .iter()
+        .map(|trusted| pem("CERTIFICATE", &trusted.der))
+        .collect();
+
+    let host = address.split('/').next().unwrap_or_default();
+    let home = std::env::home_dir().ok_or("there is no home folder to save it in")?;
+    let folder = home.join(".cache/ottla");
+    let file = folder.join(format!("authorities-{}.pem", host.replace(':', "-")));
+    std::fs::create_dir_all(&folder)
+        .and_then(|()| std::fs::write(&file, text))
+        .map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(Some(file))
 }
 
 /// Checks that a certificate of the trust store is usable.

@@ -90,7 +90,7 @@ impl Source {
         ];
         let all = login
             .into_iter()
-            .chain(server.security.to_postgres())
+            .chain(server.security.with_embedded_root().to_postgres())
             .filter(|(_, value)| !value.is_empty());
         Ok(all
             .map(|(name, value)| (format!("database.{name}"), value))
@@ -414,7 +414,7 @@ impl Target {
         );
 
         let query = ::url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(server.security.to_postgres())
+            .extend_pairs(server.security.with_embedded_root().to_postgres())
             .finish();
         let url = format!(
             "jdbc:postgresql://{}/{database}?{query}",

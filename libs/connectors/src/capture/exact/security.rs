@@ -7,7 +7,7 @@ use url::form_urlencoded;
 use super::inspection::{Result, Source, Target, error_message};
 use crate::capture::definition::definition;
 use crate::capture::settings::parse_security;
-use crate::database::Security;
+use crate::database::{Root, Security};
 use crate::jdbc::url::{URL, sink_server};
 use crate::postgres::environment;
 
@@ -27,7 +27,7 @@ impl Source {
     }
 
     /// Builds the `postgres://` URL of a capture connector's database, with its demands for
-    /// security but without passwords.
+    /// security but without passwords and embedded certificates.
     pub fn url(config: &Properties) -> Result<String> {
         let [user, host, port, database] = ["user", "hostname", "port", "dbname"].map(|name| {
             config
@@ -38,6 +38,10 @@ impl Source {
 
         let mut security = stored_security(config)?;
         security.tls.key_password = None;
+        security
+            .tls
+            .root
+            .take_if(|root| matches!(root, Root::Pem(_)));
         if security == Security::default() {
             return Ok(address);
         }

@@ -30,7 +30,13 @@ const VERSIONS: [&str; 3] = [
 impl Security {
     /// Reads the parameters of a `jdbc:mysql:` URL.
     pub(crate) fn of_mysql(parameters: &Parameters) -> Result<Self, Refusal> {
-        Self::of_connector_j(parameters, TlsMode::Prefer)
+        // Prisma's and PlanetScale's URLs demand a verified server in this way.
+        let implied = if parameters.is("sslaccept", "strict") {
+            TlsMode::VerifyFull
+        } else {
+            TlsMode::Prefer
+        };
+        Self::of_connector_j(parameters, implied)
     }
 
     /// Reads the parameters of a `jdbc:mariadb:` URL, in which `useSsl` is a demand and not a wish.
@@ -86,7 +92,7 @@ fn check_handshake(tls: &Tls, parameters: &Parameters) -> Result<(), Refusal> {
         }
     }
 
-    let trusts_system = tls.mode >= TlsMode::VerifyCa && tls.root_certificate.is_none();
+    let trusts_system = tls.mode >= TlsMode::VerifyCa && tls.root.is_none();
     if trusts_system && parameters.is_off("fallbackToSystemTrustStore") {
         return Err(Refusal::new(
             "fallbackToSystemTrustStore",

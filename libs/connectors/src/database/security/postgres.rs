@@ -1,12 +1,14 @@
 //! The security parameters of libpq and of PostgreSQL's Java driver.
 
-use super::{AuthMethod, ChannelBinding, Security, Tls, TlsMode, TlsVersion};
+use super::{AuthMethod, ChannelBinding, ROOT_PEM, Root, Security, Tls, TlsMode, TlsVersion};
 use crate::database::{Parameters, Refusal};
 
 const CHANNEL_BINDING: [&str; 2] = ["channelBinding", "channel_binding"];
 const REQUIRE_AUTH: [&str; 2] = ["requireAuth", "require_auth"];
 const VERSION_MIN: &str = "ssl_min_protocol_version";
 const VERSION_MAX: &str = "ssl_max_protocol_version";
+/// A connector's settings are one record. Amazon's bundle for all regions has less than this.
+const ROOT_PEM_BYTES_MAX: usize = 300 << 10;
 /// The methods of `require_auth` that Ottla never logs in by.
 const OTHER_METHODS: [&str; 3] = ["gss", "sspi", "oauth"];
 
@@ -19,7 +21,8 @@ const UNSUPPORTED: &[(&str, &[&str])] = &[
 
 impl Security {
     /// The names under which [`Self::to_postgres`] may return a parameter, in all their spellings.
-    pub(crate) const POSTGRES_NAMES: [&str; 13] = [
+    pub(crate) const POSTGRES_NAMES: [&str; 14] = [
+        ROOT_PEM,
         "sslrootcert",
         "sslcert",
         "sslkey",
@@ -54,6 +57,22 @@ impl Security {
         })
     }
 
+    /// Replaces the file of trusted certificates by its content, since a worker may be on another
+    /// machine, or may not read it. A file that is not only certificates in PEM keeps its path.
+    pub(crate) fn with_embedded_root(mut self) -> Self {
+        if let Some(Root::File(path)) = &self.tls.root
+            && let Ok(text) = ottla_link::text::read(path)
+            && text.contains("-----BEGIN CERTIFICATE-----")
+            && !text.contains("PRIVATE KEY")
+            && text.len() <= ROOT_PEM_BYTES_MAX
+        {
+            self.tls.root = Some(Root::Pem(text.trim().to_owned()));
+            // With `require`, a worker that does not know the parameter would check nothing.
+            self.tls.mode = self.tls.mode.max(TlsMode::VerifyCa);
+        }
+        self
+    }
+
     /// Returns parameters from which [`Self::of_postgres`] reads the same demands. Paths are made
     /// absolute, since a worker may have another working directory.
     pub(crate) fn to_postgres(&self) -> Vec<(&'static str, String)> {
@@ -74,8 +93,14 @@ impl Security {
         let refused = self.refused_methods.iter();
         let refused = Vec::from_iter(refused.map(|method| format!("!{}", method.name())));
 
+        let root = match tls.root.clone() {
+            Some(Root::File(path)) => ("sslrootcert", absolute(&Some(path))),
+            Some(Root::Pem(text)) => (ROOT_PEM, Some(text)),
+            None => (ROOT_PEM, None),
+        };
+
         let all = [
-            ("sslrootcert", absolute(&tls.root_certificate)),
+            root,
             ("sslcert", absolute(&tls.certificate)),
             ("sslkey", absolute(&tls.key)),
             ("sslpassword", tls.key_password.clone()),
@@ -100,8 +125,7 @@ impl Tls {
     /// Tells whether PostgreSQL's certificate is checked. As in libpq, `require` checks it if a
     /// root is named.
     pub(crate) fn verifies_postgres(&self) -> bool {
-        self.mode >= TlsMode::VerifyCa
-            || self.mode == TlsMode::Require && self.root_certificate.is_some()
+        self.mode >= TlsMode::VerifyCa || self.mode == TlsMode::Require && self.root.is_some()
     }
 }
 
@@ -121,7 +145,7 @@ fn parse_tls(parameters: &Parameters) -> Result<Tls, Refusal> {
 
     // A file that is not used need not exist, here or on a worker.
     if trusts_system || tls.mode < TlsMode::Require {
-        tls.root_certificate = None;
+        tls.root = None;
     }
     if tls.mode == TlsMode::Disable || parameters.is("sslcertmode", "disable") {
         tls.certificate = None;
