@@ -187,7 +187,7 @@ fn section(text: &str, heading: &str) -> Section {
                 _ if value.is_empty() => {}
                 None => _ = settings.insert(key.to_lowercase(), value.to_owned()),
                 Some((parent, _)) => {
-                    _ = settings.insert(format!("{parent}.{key}"), value.to_owned())
+                    _ = settings.insert(format!("{parent}.{key}"), value.to_owned());
                 }
             }
         }

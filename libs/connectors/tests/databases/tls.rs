@@ -290,7 +290,7 @@ fn refusal_of_mock<T: Send>(
         });
         let url = format!("jdbc:postgresql://{address}/shop?{parameters}");
         let settings = servers::jdbc("Sink", &url).with(&[("connection.attempts", "1")]);
-        let error = settings.sink().err().expect("it is refused");
+        let error = settings.sink().expect_err("it is refused");
         (error.message, server.join().expect("the server's result"))
     })
 }
