@@ -205,7 +205,9 @@ class Ec2(unittest.TestCase):
         pid = self.place.start("unshare", "--net", "sleep", "infinity").pid
         until("it has a network", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
         run, there, link = self.place.run, ["nsenter", "--net", f"--target={pid}"], f"v{pid}"
-        run("sh", "-ec", f"ip l add {link} up type veth peer v2 netns {pid}; ip route add {host} dev {link}")
+        run(*f"ip link add {link} up type veth peer v2 netns {pid}".split())
+        # Loopback still has the addresses of earlier tests' machines.
+        run(*f"ip route add {host} dev {link} src {self.host}".split())
         run(*there, "sh", "-ec", f"ip l set lo up; ip l set v2 up; ip a add {host} peer {self.host} dev v2")
         return there
 
