@@ -87,6 +87,7 @@ fn count(calls: usize) -> Vec<u64> {
         .arg(format!("--callgrind-out-file={}", out.display()))
         .arg(std::env::current_exe().expect("this program"))
         .args([
+            "--include-ignored",
             "--exact",
             std::thread::current()
                 .name()
