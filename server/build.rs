@@ -1,4 +1,4 @@
-//! Sets `OTTLA_BUILD` to the version and, where it is known, the commit: `0.1.2+1a2b3c4d`.
+//! Sets `OTTLA_BUILD` to the version and, where it is known, the commit: `0.2.0+1a2b3c4d`.
 //! Only this crate reads it, so that a new commit compiles no other.
 
 use std::env;

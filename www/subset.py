@@ -20,17 +20,12 @@ from fontTools.varLib.instancer import instantiateVariableFont
 HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
-ENGINE = HERE.parent.parent / "core" / "playground" / "src"
+ENGINE = HERE.parent.parent / "web" / "playground" / "src"
 PARTS = HERE.parent.parent / "web" / "parts" / "src"
 LAG = HERE.parent.parent / "core" / "lag" / "src"
 CONSOLE = [HERE.parent.parent / "web" / "console" / "src", LAG]
-# The sentences of the first screen, by their keys.
-FIRST = re.compile(
-    r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|About|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|GetIt|Groups"
-    r"|KillIt|Legend|Lessons|MarkTopic|More|Next|NextMoment|OpenLesson|PerSecond|Present|Replicas"
-    r"|Running|SaveProgress|Sharing|SoMany|SpaceTime|StartHere|Steps|Terminal|ToServer|Try|TypeHere"
-    r"|Leader|Follower|Lag|Actions|Partition|Records|Done|NoTopicWhy) => (.*)"
-)
+# The syllables of the first screen that stand in other files than those named below.
+FIRST = "느단대될떻린벤볼빈섯세속쌓씩엔요칸켜탭"
 SOURCE = "PretendardVariable.ttf"
 # The lightest, the one that is written out, and the boldest.
 WEIGHTS = (400, 400, 600)
@@ -40,7 +35,7 @@ def main() -> None:
     own = letters(LESSONS, "*.json").union(*(letters(folder, "*.rs") for folder in (SENTENCES, ENGINE, PARTS)))
     own |= letters(LAG, "cause.rs") | letters(HERE.parent, "class.*") | letters(HERE.parent, "course.js")
     first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
-    first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
+    first |= set(FIRST) | letters(SENTENCES, "shared.rs")
     first |= letters(LESSONS, "index.json") | letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")
     first |= letters(SENTENCES, "welcome.rs") | letters(SENTENCES, "broker.rs") | letters(SENTENCES, "clients.rs")
     first |= letters(SENTENCES, "timeline.rs")

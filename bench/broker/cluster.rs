@@ -4,14 +4,13 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Instant;
 
-use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::Cluster;
 
 use crate::contender::pids;
 use crate::cpu::{Cpu, until_idle};
 use crate::flood::Topic;
 use crate::rounds::{Turn, alternate, print_head, print_rows};
-use crate::{Options, sync_disks};
+use crate::{ALL_SIDES, Options, sync_disks};
 
 const SECONDS: u64 = 6;
 /// The rate of a load without a limit.
@@ -25,8 +24,6 @@ pub struct Row {
     title: &'static str,
     pub partitions: i32,
     pub rate: u64,
-    /// `ottla.log.sync`, which Apache Kafka lacks.
-    sync: Option<&'static str>,
     has_flood: bool,
 }
 
@@ -35,7 +32,6 @@ const fn row(title: &'static str, partitions: i32, rate: u64) -> Row {
         title,
         partitions,
         rate,
-        sync: None,
         has_flood: false,
     }
 }
@@ -43,7 +39,7 @@ const fn row(title: &'static str, partitions: i32, rate: u64) -> Row {
 /// The load in which nearly every record has its own requests.
 pub const SMALL_REQUESTS: Row = row("100 partitions, 1,000/s", 100, 1_000);
 
-const ROWS: [Row; 8] = [
+const ROWS: [Row; 6] = [
     row("100 partitions, unlimited", 100, UNLIMITED),
     row("100 partitions, 10,000/s", 100, 10_000),
     SMALL_REQUESTS,
@@ -53,18 +49,10 @@ const ROWS: [Row; 8] = [
         ..row("3 partitions, 1,000/s, beside a flood", 3, 1_000)
     },
     row("3,000 partitions, 200/s", 3_000, 200),
-    Row {
-        sync: Some("batch"),
-        ..row("100 partitions, 10,000/s, batch", 100, 10_000)
-    },
-    Row {
-        sync: Some("journal"),
-        ..row("100 partitions, 10,000/s, journal", 100, 10_000)
-    },
 ];
 
 pub fn measure_all(options: &Options) {
-    let contenders = options.contenders();
+    let contenders = options.contenders_among(ALL_SIDES);
     let overrides = options.overrides();
     let clusters = Vec::from_iter(contenders.iter().map(|it| it.three_nodes(&overrides)));
     print_head("load", contenders.iter().map(|it| it.name));
@@ -72,19 +60,8 @@ pub fn measure_all(options: &Options) {
     for row in ROWS.into_iter().filter(|row| options.selects(row.title)) {
         let mut sides = Vec::new();
         for (contender, cluster) in contenders.iter().zip(&clusters) {
-            match row.sync {
-                None => {
-                    let topic = row.topic(cluster);
-                    sides.push(contender.side(move || row.turn(cluster, &topic)));
-                }
-                Some(sync) if contender.kind == Kind::Ottla => {
-                    let settings = [&overrides[..], &[("ottla.log.sync", sync)]].concat();
-                    let cluster = contender.three_nodes(&settings);
-                    let topic = row.topic(&cluster);
-                    sides.push(contender.side(move || row.turn(&cluster, &topic)));
-                }
-                Some(_) => {}
-            }
+            let topic = row.topic(cluster);
+            sides.push(contender.side(move || row.turn(cluster, &topic)));
         }
 
         let outcomes = alternate(options.number("--rounds", 3), sides);

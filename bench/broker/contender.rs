@@ -1,7 +1,7 @@
 //! The brokers that are compared, and how each is started.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use ottla_tests::peer::cluster::{Cluster, Roles};
@@ -25,6 +25,8 @@ pub struct Contender {
     pub kind: Kind,
     /// Another build of Ottla than `OTTLA_BIN`.
     pub binary: Option<PathBuf>,
+    /// The setting that makes it sync otherwise than by default.
+    pub sync: Option<(&'static str, &'static str)>,
 }
 
 /// A running broker with a plain listener and one for TLS.
@@ -37,23 +39,40 @@ pub struct SingleNode {
 }
 
 impl Contender {
-    /// Lists the brokers of these kinds, and the earlier build `before`.
-    pub fn all(kinds: &[Kind], before: Option<&Path>) -> Vec<Self> {
-        let mut all = Vec::new();
-        for &kind in kinds {
-            let name = match kind {
-                Kind::Ottla => "Ottla",
-                Kind::Kafka => "Kafka",
-            };
-            let binary = None;
-            all.push(Self { name, kind, binary });
-        }
-        all.extend(before.map(|binary| Self {
+    /// Returns the broker that a word of `--sides` names; `None` for the limit.
+    pub fn named(word: &str) -> Option<Self> {
+        let (name, kind, sync) = match word {
+            "ottla" => ("Ottla", Kind::Ottla, None),
+            "none" => (
+                "Ottla without syncs",
+                Kind::Ottla,
+                Some(("ottla.log.sync", "none")),
+            ),
+            "kafka" => ("Kafka", Kind::Kafka, None),
+            "flush" => (
+                "Kafka with syncs",
+                Kind::Kafka,
+                Some(("log.flush.interval.messages", "1")),
+            ),
+            "limit" => return None,
+            _ => panic!("--sides takes ottla, none, kafka, flush and limit"),
+        };
+        Some(Self {
+            name,
+            kind,
+            binary: None,
+            sync,
+        })
+    }
+
+    /// Returns an earlier build of Ottla, with its own defaults.
+    pub fn before(binary: PathBuf) -> Self {
+        Self {
             name: "before",
             kind: Kind::Ottla,
-            binary: Some(binary.to_owned()),
-        }));
-        all
+            binary: Some(binary),
+            sync: None,
+        }
     }
 
     /// Makes this broker a side of a comparison.
@@ -78,7 +97,7 @@ impl Contender {
             ssl.keystore.location={}",
             certificates.path("server.pem")
         );
-        for (key, value) in PROMPT_DELETION {
+        for (key, value) in PROMPT_DELETION.into_iter().chain(self.sync) {
             lines += &format!("\n{key}={value}");
         }
 
@@ -99,7 +118,13 @@ impl Contender {
 
     /// Starts three nodes that replicate new topics, with further `settings`.
     pub fn three_nodes(&self, settings: &[(&str, &str)]) -> Cluster {
-        let settings = [REPLICATION, &PROMPT_DELETION, settings].concat();
+        let settings = [
+            REPLICATION,
+            &PROMPT_DELETION,
+            self.sync.as_slice(),
+            settings,
+        ]
+        .concat();
         let cluster = match &self.binary {
             Some(binary) => Cluster::start_binary(binary, 3, &settings),
             None => Cluster::start_as_it_comes(&[self.kind; 3], Roles::Both, &settings),

@@ -13,7 +13,7 @@ use crate::limit::{self, LimitReplicas};
 use crate::rounds::{Turn, alternate, print_head, print_rows};
 use crate::{Options, RECORD_BYTES, load_program, numbers, sync_disks};
 
-const RATE: u64 = 20_000;
+pub const RATE: u64 = 20_000;
 const PERCENTILES: [f64; 9] = [50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.95, 99.99];
 
 /// Milliseconds at each of [`PERCENTILES`].
@@ -23,19 +23,21 @@ type Curve = [f64; PERCENTILES.len()];
 #[derive(Debug)]
 pub struct Latencies(Vec<f64>);
 
-/// Prints the percentiles of each broker and of the limit, and draws their medians.
+/// Prints the percentiles of each broker and of the limit with syncs, and draws their medians.
 pub fn measure_all(options: &Options) {
     let seconds = options.number("--seconds", 40);
+    let rate = options.number("--rate", RATE);
+    let contenders = options.contenders_among(&["ottla", "none", "kafka"]);
     let mut sides = Vec::new();
-    for contender in options.contenders() {
+    for contender in &contenders {
         let cluster = contender.three_nodes(&[]);
-        sides.push(contender.side(move || turn(&cluster, seconds)));
+        sides.push(contender.side(move || turn(&cluster, rate, seconds)));
     }
-    sides.push(limit::side(move || turn_of_limit(seconds)));
+    sides.push(limit::side(move || turn_of_limit(rate, seconds)));
     let outcomes = alternate(options.number("--rounds", 5), sides);
 
     let titles = PERCENTILES.map(|percentile| format!("p{percentile}"));
-    let head = format!("ms at {RATE} records/s");
+    let head = format!("ms at {rate} records/s");
     print_head(&head, outcomes.iter().map(|it| it.name));
     print_rows(&titles.each_ref().map(String::as_str), &outcomes);
 
@@ -47,29 +49,29 @@ pub fn measure_all(options: &Options) {
     crate::save_picture("latency.svg", &plot::draw(&curves));
 }
 
-fn turn(cluster: &Cluster, seconds: u64) -> Turn {
+fn turn(cluster: &Cluster, rate: u64, seconds: u64) -> Turn {
     let topic = Topic::led_by_first(cluster.broker_address(1), 1, 3);
     sync_disks();
-    let load = || paced(&cluster.brokers(), &topic.name, seconds);
+    let load = || paced(&cluster.brokers(), &topic.name, rate, seconds);
     let (latencies, cpu) = Cpu::during(&pids(cluster), load);
     let figures = latencies.curve().into();
     Turn { figures, cpu }
 }
 
-fn turn_of_limit(seconds: u64) -> Turn {
-    let replicas = LimitReplicas::start();
+fn turn_of_limit(rate: u64, seconds: u64) -> Turn {
+    let replicas = LimitReplicas::start("sync=");
     sync_disks();
-    let settings = format!("rate={RATE} seconds={seconds} partitions=1 consumers=0");
+    let settings = format!("rate={rate} seconds={seconds} partitions=1 consumers=0");
     let (latencies, cpu) = Cpu::during(&replicas.pids(), || replicas.load(&settings));
     let figures = latencies.curve().into();
     Turn { figures, cpu }
 }
 
-/// Sends `RATE` records a second to a topic.
-pub fn paced(brokers: &str, topic: &str, seconds: u64) -> Latencies {
+/// Sends `rate` records a second to a topic.
+pub fn paced(brokers: &str, topic: &str, rate: u64, seconds: u64) -> Latencies {
     let mut load = Command::new(load_program("paced"));
     load.args([brokers, topic]);
-    load.args([RATE, seconds, RECORD_BYTES].map(|number| number.to_string()));
+    load.args([rate, seconds, RECORD_BYTES].map(|number| number.to_string()));
     Latencies::printed_by(load)
 }
 

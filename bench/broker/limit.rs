@@ -16,6 +16,7 @@ use crate::latency::Latencies;
 use crate::rounds::{Outcome, Side, Turn, alternate};
 use crate::{Options, RECORD_BYTES, load_program, sync_disks};
 
+pub const NAME: &str = "the limit";
 const BATCHES: i32 = 4;
 /// The flood that writes a topic, and the one that reads it to its end.
 const WRITE: &str = "ms=2000";
@@ -79,7 +80,7 @@ fn print_row(title: &'static str, outcomes: &[Outcome], figure: usize) -> Multip
 /// Makes the limit a side of a comparison.
 pub fn side<'a>(turn: impl FnMut() -> Turn + 'a) -> Side<'a> {
     Side {
-        name: "the limit",
+        name: NAME,
         is_jvm: false,
         turn: Box::new(turn),
     }
@@ -112,17 +113,46 @@ fn turn_of_node(node: &mut SingleNode, kind: Kind) -> Turn {
 }
 
 fn turn_of_limit() -> Turn {
-    let files = Folder::create();
-    let [port] = free_ports();
-    let server = beside(program(&format!("role=broker port={port}"), &files));
-    server.until_listening(port);
-
+    let server = LimitBroker::start(&format!("batches={BATCHES}"));
     let mut turn = Turn::default();
     for load in [WRITE, READ, READ, READ] {
-        let settings = format!("server=127.0.0.1:{port} topic=t batches={BATCHES} {load}");
+        let settings = format!("{} batches={BATCHES} {load}", server.flood_settings());
         turn.add_cost_per_gb(server.pid(), || flood(&settings));
     }
     turn
+}
+
+/// One process of the limit, for a flood.
+#[derive(Debug)]
+pub struct LimitBroker {
+    node: Node,
+    port: u16,
+    _files: Folder,
+}
+
+impl LimitBroker {
+    pub fn start(settings: &str) -> Self {
+        let files = Folder::create();
+        let [port] = free_ports();
+        let node = beside(program(
+            &format!("role=broker port={port} {settings}"),
+            &files,
+        ));
+        node.until_listening(port);
+        Self {
+            node,
+            port,
+            _files: files,
+        }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.node.pid()
+    }
+
+    pub fn flood_settings(&self) -> String {
+        format!("server=127.0.0.1:{} topic=t", self.port)
+    }
 }
 
 impl Turn {
@@ -138,7 +168,7 @@ impl Turn {
 }
 
 fn replicated_sides(contenders: &[Contender]) -> Vec<Side<'_>> {
-    let replicas = LimitReplicas::start();
+    let replicas = LimitReplicas::start("");
     let mut sides = vec![side(move || replicas.turn())];
     for contender in contenders {
         let cluster = contender.three_nodes(&[]);
@@ -162,7 +192,7 @@ pub struct LimitReplicas {
 }
 
 impl LimitReplicas {
-    pub fn start() -> Self {
+    pub fn start(settings: &str) -> Self {
         let files = Folder::create();
         let [first, second, third] = free_ports();
         let ports = format!("ports={first},{second},{third}");
@@ -170,7 +200,7 @@ impl LimitReplicas {
         let mut nodes = Vec::new();
         for port in [first, second, third] {
             let node = beside(program(
-                &format!("role=replica port={port} {ports}"),
+                &format!("role=replica port={port} {ports} {settings}"),
                 &files,
             ));
             nodes.push(node);
@@ -209,7 +239,7 @@ impl LimitReplicas {
 
 fn program(settings: &str, files: &Folder) -> Command {
     let mut program = Command::new(load_program("limit"));
-    program.args(settings.split(' '));
+    program.args(settings.split_whitespace());
     program.arg(format!("folder={}", files.path("")));
     program
 }

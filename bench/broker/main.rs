@@ -38,6 +38,9 @@ const REPLICATION: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "3"),
 ];
 
+/// The sides of the benchmarks that show the cost of syncs.
+const ALL_SIDES: &[&str] = &["ottla", "none", "kafka", "flush", "limit"];
+
 /// The command line.
 #[derive(Debug)]
 pub struct Options(Vec<String>);
@@ -118,10 +121,28 @@ impl Options {
         }
     }
 
+    /// Returns the words of `--sides`, or else the `usual` ones of the wanted kinds.
+    fn sides<'a>(&'a self, usual: &[&'a str]) -> Vec<&'a str> {
+        let mut sides = self.values("--sides");
+        if sides.is_empty() {
+            let is_wanted = |word: &&str| {
+                Contender::named(word).is_none_or(|it| self.kinds().contains(&it.kind))
+            };
+            sides.extend(usual.iter().copied().filter(is_wanted));
+        }
+        sides
+    }
+
+    /// Returns the brokers to compare, by default both without syncs.
     fn contenders(&self) -> Vec<Contender> {
+        self.contenders_among(&["none", "kafka"])
+    }
+
+    fn contenders_among(&self, usual: &[&str]) -> Vec<Contender> {
         let before = self.value("--before").or(self.value("--beside"));
         let before = before.map(|path| fs::canonicalize(path).expect("an earlier binary"));
-        Contender::all(&self.kinds(), before.as_deref())
+        let named = self.sides(usual).into_iter().filter_map(Contender::named);
+        named.chain(before.map(Contender::before)).collect()
     }
 }
 

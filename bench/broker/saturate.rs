@@ -5,9 +5,10 @@ use std::time::Instant;
 
 use crate::contender::{Contender, SingleNode, pids};
 use crate::cpu::{Cpu, until_idle};
-use crate::flood::Topic;
+use crate::flood::{Flooded, Topic, flood};
+use crate::limit::LimitBroker;
 use crate::rounds::{Turn, alternate, print_head, print_rows};
-use crate::{Options, sync_disks};
+use crate::{ALL_SIDES, Options, limit, sync_disks};
 
 /// A kind of request.
 #[derive(Clone, Copy, Debug)]
@@ -65,9 +66,14 @@ const ROWS: [Row; 15] = [
 ];
 
 pub fn measure_all(options: &Options) {
-    let contenders = &options.contenders();
+    let contenders = &options.contenders_among(ALL_SIDES);
+    let has_limit = options.sides(ALL_SIDES).contains(&"limit");
     let nodes = Vec::from_iter(contenders.iter().map(Contender::single_node));
-    print_head("each request", contenders.iter().map(|it| it.name));
+    let names = contenders.iter().map(|it| it.name);
+    print_head(
+        "each request",
+        names.chain(has_limit.then_some(limit::NAME)),
+    );
 
     for row in ROWS.into_iter().filter(|row| options.selects(row.title)) {
         let mut sides = Vec::new();
@@ -79,6 +85,8 @@ pub fn measure_all(options: &Options) {
                 contender.side(move || row.turn_of_node(node))
             });
         }
+
+        sides.extend(has_limit.then(|| limit::side(move || row.turn_of_limit())));
 
         let outcomes = alternate(options.number("--rounds", 5), sides);
         let title = format!("{}: thousand records/s", row.title);
@@ -95,7 +103,19 @@ impl Row {
         self.turn(node.address, &[node.pid()], &connection)
     }
 
-    /// Floods a new topic. The figures are thousands of records per second and per CPU-second.
+    /// The limit has no TLS, and for three replicas writes three times as much.
+    fn turn_of_limit(self) -> Turn {
+        let batches = format!("batches={}", self.batches);
+        let server = LimitBroker::start(&format!("{batches} sync="));
+        let settings = format!("{} {batches} {}", server.flood_settings(), self.settings);
+        let (mut flooded, cpu) = Cpu::during(&[server.pid()], || flood(&settings));
+        if self.variant == Variant::ThreeReplicas {
+            flooded.records /= 3.0;
+        }
+        Turn::of_flood(flooded, cpu)
+    }
+
+    /// Floods a new topic.
     fn turn(self, server: SocketAddr, pids: &[u32], connection: &str) -> Turn {
         let replicas = pids.len() as i32;
         let topic = Topic::led_by_first(server, self.batches, replicas);
@@ -115,9 +135,15 @@ impl Row {
         });
         drop(topic);
         until_idle(pids);
+        Turn::of_flood(flooded, cpu)
+    }
+}
 
+impl Turn {
+    /// The figures are thousands of records per second and per CPU-second.
+    fn of_flood(flooded: Flooded, cpu: Cpu) -> Self {
         let thousands = flooded.records / 1e3;
-        Turn {
+        Self {
             figures: vec![thousands / flooded.seconds, thousands / cpu.working],
             cpu,
         }

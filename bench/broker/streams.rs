@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Instant, SystemTime};
 
 use ottla_base::rng::Rng;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_tests::load::Client;
 use ottla_tests::peer::configured::Folder;
 use ottla_tests::peer::{Kind, Peer};

@@ -43,7 +43,14 @@ pub fn measure_all(options: &Options) {
 fn tails(cluster: &Cluster) -> Vec<f64> {
     let steady = Topic::led_by_first(cluster.broker_address(1), 1, 3);
     let other = Topic::led_by_first(cluster.broker_address(1), 4, 1);
-    let pace = || paced(&cluster.brokers(), &steady.name, SECONDS);
+    let pace = || {
+        paced(
+            &cluster.brokers(),
+            &steady.name,
+            crate::latency::RATE,
+            SECONDS,
+        )
+    };
 
     sync_disks();
     let quiet = pace();

@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_base::rng::Rng;
 use ottla_link::compressors::compressors;
-use ottla_log::crc::{CrcAlgorithm, checksum};
-use ottla_log::record::{BatchBuilder, BatchOptions, CompressionType, batch_views};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
 use ottla_protocol::{Encoder, Records, Request, encode_request};
+use ottla_record::crc::{CrcAlgorithm, checksum};
+use ottla_record::{BatchBuilder, BatchOptions, CompressionType, batch_views};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
@@ -104,7 +104,7 @@ impl Load {
             let mut batch = BatchBuilder::new(options);
             for _ in 0..self.number("records") {
                 batch.append(
-                    ottla_link::process::now_ms(),
+                    ottla_process::now_ms(),
                     None,
                     Some(order(&mut rng, self.number("bytes")).as_bytes()),
                     &[],

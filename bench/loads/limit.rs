@@ -1,5 +1,6 @@
 //! The limit of `cargo xtask bench --limit`: servers that make a broker's system calls with the
-//! same bytes, and decide nothing. They check no batch, and survive no fault.
+//! same bytes, and decide nothing. They check no batch, and survive no fault. With `sync=` they
+//! acknowledge a batch only after a sync.
 //!
 //! | `role=` | is |
 //! |---|---|
@@ -16,15 +17,18 @@ mod common;
 mod log;
 #[path = "limit/replica.rs"]
 mod replica;
+#[path = "limit/syncs.rs"]
+mod syncs;
 
 use std::os::fd::AsFd;
 
 use rustix::net::sockopt;
 
 use crate::common::{Outcome, Settings};
+use crate::syncs::Syncer;
 
 fn main() -> Outcome<()> {
-    let settings = Settings::read("bytes=1000");
+    let settings = Settings::read("bytes=1000 batches=4");
     match settings.text("role") {
         "broker" => broker::serve(&settings),
         "replica" => replica::serve(&settings),
@@ -40,6 +44,19 @@ fn tune(socket: impl AsFd) -> Outcome<()> {
     sockopt::set_socket_recv_buffer_size(&socket, 1 << 20)?;
     _ = sockopt::set_tcp_congestion(&socket, "reno");
     Ok(())
+}
+
+/// Starts the journal of a server that syncs.
+fn journal(settings: &Settings) -> Outcome<Option<Syncer>> {
+    let path = format!(
+        "{}/journal-{}",
+        settings.text("folder"),
+        settings.text("port")
+    );
+    settings
+        .get("sync")
+        .map(|_| Syncer::of_journal(&path))
+        .transpose()
 }
 
 fn ports(settings: &Settings) -> Vec<u16> {

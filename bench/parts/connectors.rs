@@ -5,7 +5,7 @@
 //! Each rate counts from the first row to the last, so the start of a JVM is not in it.
 
 #[expect(dead_code, reason = "the suite uses the rest")]
-#[path = "../../libs/connectors/tests/databases/worker.rs"]
+#[path = "../../services/connectors/tests/databases/worker.rs"]
 mod worker;
 
 use std::os::unix::fs::symlink;

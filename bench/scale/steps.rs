@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_node::config::BrokerConfig;
 use ottla_node::controller::{ControllerRequest, ControllerResponse, Decisions, balancer};
 use ottla_node::coordinator::{Append, Appended, Runtime, Token};
 use ottla_node::metadata::{MetadataDelta, MetadataImage, MetadataState, MetadataVersion, record};
+use ottla_planted::Planted;
 use ottla_protocol::messages::BrokerHeartbeatRequest;
 use ottla_protocol::messages::alter_partition_request::{
     AlterPartitionRequest, BrokerState, PartitionData, TopicData,
@@ -23,6 +22,7 @@ use ottla_protocol::records::metadata::{
     FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, batches};
 
 use crate::{BROKERS, CHANGES, DEAD, PER_TOPIC};
 

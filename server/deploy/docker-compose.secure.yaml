@@ -1,4 +1,4 @@
-# One node with all parts, TLS, passwords and ACLs: docker-compose -f docker-compose.secure.yaml up --build
+# One node with all services, TLS, passwords and ACLs: docker-compose -f docker-compose.secure.yaml up --build
 #
 #   docker exec kafka kafka-topics.sh --bootstrap-server localhost:9092 \
 #       --command-config /var/lib/ottla/certs/admin.properties --list

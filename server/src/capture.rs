@@ -11,8 +11,8 @@ use std::io::{Write as _, stdout};
 
 use clap::Parser;
 use ottla_connectors::exact_copies::{Source, Target};
-use ottla_link::command::Command;
-use ottla_part::options;
+use ottla_service::command::Command;
+use ottla_service::options;
 
 use self::pipeline::Pipeline;
 use self::start::Choices;

@@ -17,9 +17,9 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 
 use crate::output::{print_failure, print_success};
-use ottla_link::process::nonce;
 use ottla_link::providers::property_line;
 use ottla_link::tls::pem;
+use ottla_process::nonce;
 
 pub(crate) const HELP: &str = "\
 USAGE: ottla certs DIR [--host NAME]... [--client NAME]... [--days N]
@@ -47,7 +47,7 @@ const PUBLIC: u32 = 0o644;
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Runs `ottla certs`, which creates a certificate authority, certificates and a first user.
-pub fn run(arguments: &[String]) -> ExitCode {
+pub(crate) fn run(arguments: &[String]) -> ExitCode {
     if arguments
         .iter()
         .any(|argument| argument == "--help" || argument == "-h")

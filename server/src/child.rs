@@ -30,7 +30,7 @@ pub(crate) struct Launcher {
     pub binary: PathBuf,
     /// With 0, each child gets its own group. Either way a Ctrl-C reaches only the parent, which
     /// chooses the order of the stops.
-    pub process_group: i32,
+    pub(crate) process_group: i32,
     /// The place of the children's logs and temporary files. Without one they use the parent's.
     pub directory: Option<PathBuf>,
 }
@@ -118,14 +118,14 @@ pub(crate) fn init_as_child() -> Option<()> {
     if std::env::var_os(IS_CHILD)? == HAS_SETTINGS {
         let line = io::stdin().lines().next()?.ok()?;
         let (settings, routes): InheritedSettings = serde_json::from_str(&line).ok()?;
-        ottla_part::options::inherit(settings);
+        ottla_service::options::inherit(settings);
         ottla_link::link::set_routes(routes);
     }
 
-    _ = ottla_part::process::ON_READY.set(|| _ = rustix::io::write(io::stdin(), b"\n"));
+    _ = ottla_service::process::ON_READY.set(|| _ = rustix::io::write(io::stdin(), b"\n"));
     std::thread::spawn(|| {
         wait_for_end_of_input();
-        ottla_part::process::request_shutdown();
+        ottla_service::process::request_shutdown();
         std::thread::sleep(STOP_MAX);
         std::process::exit(1);
     });

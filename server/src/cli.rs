@@ -13,8 +13,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     ottla_broker::set_version(crate::BUILD);
     #[cfg(feature = "s3")]
     ottla_broker::remote::OPEN_BUCKET.get_or_init(|| crate::s3::open);
-    #[cfg(all(feature = "import", feature = "registry"))]
-    ottla_import::schemas::FIND_SCHEMAS.get_or_init(|| crate::everyday::find_for_import);
 
     let mut arguments = arguments
         .into_iter()

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_link::command::Command;
+use ottla_service::command::Command;
 
 use crate::output::{print_failure, print_success};
 use crate::{
@@ -44,6 +44,10 @@ const fn entry(example: &'static str, summary: &'static str, code: Code) -> Entr
 const SCHEMA: Code = Code::Command(&everyday::SCHEMA);
 #[cfg(not(feature = "registry"))]
 const SCHEMA: Code = Code::Part;
+#[cfg(feature = "import")]
+const IMPORT: Code = Code::Command(&everyday::IMPORT);
+#[cfg(not(feature = "import"))]
+const IMPORT: Code = Code::Part;
 #[cfg(feature = "connect")]
 const CAPTURE: Code = Code::Command(&crate::capture::CAPTURE);
 #[cfg(not(feature = "connect"))]
@@ -64,7 +68,7 @@ static SECTIONS: [(&str, &[Entry]); 4] = [
         entry("test -- pytest", "Runs a temporary cluster for a test suite.", Code::Own(help::TEST, testing::run)),
     ]),
     ("Moving data", &[
-        entry("import menu.csv --topic menu", "Sends a file of CSV or JSON lines to a topic.", Code::Part),
+        entry("import menu.csv --topic menu", "Sends a file of CSV or JSON lines to a topic.", IMPORT),
         entry("lake add orders", "Keeps topics as Iceberg tables.", Code::Part),
         entry("capture URL --name shop", "Copies PostgreSQL to the lake or a database.", CAPTURE),
         entry("migrate --from OLD --to NEW", "Copies a Kafka cluster, verified, and back.", Code::Part),
@@ -80,7 +84,7 @@ static SECTIONS: [(&str, &[Entry]); 4] = [
         entry("certs DIR", "Creates certificates and a first user.", Code::Own(certs::HELP, certs::run)),
         entry("config retention", "Explains the configuration keys.", Code::Own(keys::HELP, keys::run)),
         entry("format --standalone", "Formats log directories.", Code::Tool),
-        entry("check data", "Looks for damage in a log directory.", Code::Tool),
+        entry("check data", "Looks for corruption in a log directory.", Code::Tool),
         entry("recover server.properties", "Recovers from lost voters, addresses or disks.", Code::Own(recover::HELP, recover::run)),
     ]),
     ("Kafka's scripts, shells and containers", &[
@@ -188,7 +192,7 @@ pub(crate) fn unknown(name: &str) -> String {
         .iter()
         .find(|(word, _)| *word == name)
         .map(|(_, command)| *command);
-    let meant = synonym.or_else(|| ottla_auth::spelling::nearest(name, names()));
+    let meant = synonym.or_else(|| ottla_text::spelling::nearest(name, names()));
     let advice = meant
         .map(|command| format!(" (is {command} meant?)"))
         .unwrap_or_default();

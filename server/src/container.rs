@@ -28,7 +28,7 @@ use crate::tools;
 use ottla_broker::node::joining;
 use ottla_broker::security::listeners;
 use ottla_link::link::Dialer;
-use ottla_link::text;
+use ottla_process::text;
 
 /// The image's default files. They are not specific to a container, so variables replace them.
 const OWN_FILES: [&str; 4] = [
@@ -54,7 +54,7 @@ const CREATION_ATTEMPTS: u32 = 8;
 
 /// Runs a container's command. A broker, a ZooKeeper or a service such as Connect is configured
 /// from the environment variables first.
-pub fn run(command: &[String]) -> ExitCode {
+pub(crate) fn run(command: &[String]) -> ExitCode {
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     let mut all = std::env::vars_os()
         .map(|(name, value)| (lossy(name), lossy(value)))
@@ -299,7 +299,7 @@ fn inter_broker_dialer(file: &Path, overrides: &[String]) -> Option<(String, Dia
 
 /// Returns the `dataDir` of a properties file.
 fn data_dir(path: &Path) -> Option<String> {
-    let properties = ottla_node::config::parse_properties(&text::read(path).ok()?).ok()?;
+    let properties = ottla_text::properties::parse_properties(&text::read(path).ok()?).ok()?;
     properties
         .into_iter()
         .rev()

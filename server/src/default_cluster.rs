@@ -3,7 +3,7 @@
 //! The file becomes the options that the user would otherwise type. A command with any address of
 //! its own gets nothing from it, so the file's login never goes to another cluster.
 
-use ottla_link::command::read_keys;
+use ottla_service::command::read_keys;
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 pub(crate) const VARIABLE: &str = "OTTLA_CONFIG";

@@ -1,8 +1,8 @@
 //! `ottla demo` asks a running node for its sample pipeline, as the console's button does.
 
 use clap::Parser;
-use ottla_link::command::Command;
-use ottla_part::options;
+use ottla_service::command::Command;
+use ottla_service::options;
 use serde_json::Value;
 
 use crate::rest::NodeOptions;

@@ -21,8 +21,8 @@ mod user;
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Parser};
-use ottla_link::command::Command;
-use ottla_part::terminal::{escape, escape_lines};
+use ottla_service::command::Command;
+use ottla_service::terminal::{escape, escape_lines};
 use serde_json::Value;
 
 pub(crate) use self::connector::CONNECTOR;
@@ -30,12 +30,20 @@ pub(crate) use self::group::GROUP;
 pub(crate) use self::produce::PRODUCE;
 #[cfg(feature = "registry")]
 pub(crate) use self::schema::SCHEMA;
-#[cfg(all(feature = "import", feature = "registry"))]
-pub(crate) use self::schemas::import::find_for_import;
 pub(crate) use self::tail::TAIL;
 pub(crate) use self::topic::TOPIC;
 pub(crate) use self::user::USER;
 use crate::output::print_success;
+
+#[cfg(feature = "import")]
+pub(crate) const IMPORT: ottla_service::command::Command = ottla_service::command::Command {
+    name: "import",
+    help: ottla_import::HELP,
+    #[cfg(feature = "registry")]
+    run: |arguments| ottla_import::run(arguments, Some(schemas::import::find_for_import)),
+    #[cfg(not(feature = "registry"))]
+    run: |arguments| ottla_import::run(arguments, None),
+};
 
 /// An error is a message for the user.
 type Result<T> = std::result::Result<T, String>;
@@ -95,7 +103,7 @@ fn run<T: Parser>(
         return Err(command.help.to_owned());
     }
     // Errors quote names and messages from the cluster.
-    ottla_part::options::parse(command.name, arguments)
+    ottla_service::options::parse(command.name, arguments)
         .and_then(work)
         .map_err(|error| escape_lines(&error))
 }
@@ -120,22 +128,22 @@ fn pair(text: &str) -> Result<(String, String)> {
 /// Returns the error message for a topic, group or the like that does not exist, with the nearest
 /// of the `known` names.
 fn missing(kind: &str, name: &str, known: &[String]) -> String {
-    match ottla_auth::spelling::nearest(name, known.iter().map(String::as_str)) {
+    match ottla_text::spelling::nearest(name, known.iter().map(String::as_str)) {
         Some(meant) => format!("there is no {kind} {name}: is {meant} meant?"),
         None => format!("there is no {kind} {name}"),
     }
 }
 
-/// Reads a text file in any encoding. The path `-` is the standard input.
+/// Reads a text file. The path `-` is the standard input.
 fn read_file(path: &str) -> Result<String> {
     let file = if path == "-" { "/dev/stdin" } else { path };
-    let text =
-        ottla_link::text::read(file).map_err(|error| format!("{path}: cannot be read: {error}"))?;
-    if ottla_auth::text::has_stand_ins(&text) {
-        Err(format!(
-            "{path}: it has bytes that are not UTF-8: save it as UTF-8"
-        ))
-    } else {
-        Ok(text)
+    ottla_process::text::read(file).map_err(|error| format!("{path}: cannot be read: {error}"))
+}
+
+/// Fails if `content`, which is what a file says without its comments, could not be decoded.
+fn check_decoded(content: &str) -> Result<()> {
+    if ottla_text::encoding::is_garbled(content) {
+        return Err("it has bytes that are not UTF-8: save it as UTF-8".to_owned());
     }
+    Ok(())
 }

@@ -33,7 +33,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 /// Runs `kafka-storage`.
-pub fn run_storage(arguments: &[String]) -> ExitCode {
+pub(crate) fn run_storage(arguments: &[String]) -> ExitCode {
     with_seed(|seed| {
         storage::run(
             arguments,

@@ -2,15 +2,15 @@
 
 pub(crate) const SERVERS: &str = "\
 Usage: ottla server [FILE] [OPTION]...
-       ottla up [FILE] [OPTION]... [--without PART]...
+       ottla up [FILE] [OPTION]... [--without SERVICE]...
 
 `server` runs a node until Ctrl-C. FILE is a server.properties of Kafka's.
 Without it the node keeps its data in ./data and listens on 127.0.0.1: Kafka on
 9092, ZooKeeper's protocol on 2181, the playground and the console on 8080.
 
-`up` also runs the parts registry (8081), connect (8083), sql (8088) and lake
+`up` also runs the services registry (8081), connect (8083), sql (8088) and lake
 (8181). Their keys begin with their name, as in connect.plugin.path. If the node
-asks for logins, each part gets a user and its ACLs.
+asks for logins, each service gets a user and its ACLs.
 
   --override KEY=VALUE  Replaces a key of FILE. `ottla config` lists the keys.
   --join HOST:PORT      Joins that broker's cluster, and takes over replicas.
@@ -32,13 +32,13 @@ Ctrl-C, the end of its parent, or the end of a pipe on its standard input.
 
   --nodes COUNT              The number of nodes, from 1 (the default) to 9.
   --port PORT                The port of node 1. Further nodes take the next.
-  --with PART                Also runs registry, connect, sql or lake.
+  --with SERVICE             Also runs registry, connect, sql or lake.
   --topic NAME[:PARTITIONS]  Creates a topic.
   --user NAME:PASSWORD       Requires a login by SASL, and adds this user.
   --rule KEY=VALUE,...       Begins with a fault: one of error=NAME,
                              lose_response and delay_ms=MS, for the requests
                              that api, topic, client_id and count choose.
-  --override KEY=VALUE       Sets a key of the nodes, or PART.KEY of a part.
+  --override KEY=VALUE       Sets a key of the nodes, or SERVICE.KEY.
   --keep                     Keeps the directory with the data and the logs.
 
 Options may be repeated. docs/testing.md in the manual describes the faults.

@@ -105,7 +105,7 @@ fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     // These are too general as names of programs on the path.
     let of_parts = parts::commands()
         .map(|command| command.name)
-        .filter(|name| !["sql", "lake", "migrate", "import"].contains(name));
+        .filter(|name| !["sql", "lake", "migrate"].contains(name));
     let scripts: BTreeSet<&str> = tools::all_names()
         .chain(scripts::SCRIPTS)
         .chain([scripts::SECURITY_MIGRATION])

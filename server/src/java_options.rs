@@ -22,7 +22,7 @@ const LOGINS: [&str; 2] = ["authProvider", "requireClientAuthScheme"];
 
 /// Adds the supported `-Dzookeeper.*` Java options from the environment to `settings`, as defaults.
 /// They go first, so that the configuration file overrides them, as in Apache ZooKeeper.
-pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
+pub(crate) fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
     // Without that port the stores are meant for tools that share the variable.
     let has_tls = settings.iter().any(|(key, _)| key == "secureClientPort");
     let mut heeded = Vec::new();
@@ -44,7 +44,7 @@ pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
 
 /// Collects the `-Dzookeeper.` options from the environment variables that hold JVM options.
 /// Returns for each the variable's name, the key without that prefix, and the value.
-pub fn of_zookeeper() -> Vec<(&'static str, String, String)> {
+pub(crate) fn of_zookeeper() -> Vec<(&'static str, String, String)> {
     let mut options = Vec::new();
     for name in VARIABLES {
         for option in std::env::var(name).unwrap_or_default().split_whitespace() {

@@ -14,9 +14,9 @@ use ottla_broker::node::{self, joining, membership};
 use ottla_broker::store::lock::DirectoryLocks;
 use ottla_client::Target;
 use ottla_client::balancer::Report;
-use ottla_link::process::create_default_folder;
 use ottla_node::config::{self, BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::{FirstVoters, FormatOptions};
+use ottla_process::create_default_folder;
 
 use ottla_broker::remote::recovery::has_marker;
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use ottla_node::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
-use ottla_part::{Row, Support, Table, options};
+use ottla_service::{Row, Support, Table, options};
 
 use crate::output::{print_failure, print_success};
 use crate::parts;
@@ -13,7 +13,7 @@ ottla config [--scope SCOPE] [--status STATUS] [--markdown] [TEXT]...
     Lists the configuration keys whose names contain each TEXT: what they take, their defaults, who may change them while
     the server runs, and what Ottla does with them.
 
-  --scope SCOPE    broker, topic, group, client-metrics, user or ip; or a part: registry, connect, mirror-maker, sql,
+  --scope SCOPE    broker, topic, group, client-metrics, user or ip; or a service: registry, connect, mirror-maker, sql,
                    lake, console or lag
   --status STATUS  honoured, ignored (accepted without effect; the reason is given) or not-built (any other value than
                    the default refuses the start)

@@ -10,11 +10,11 @@ use ottla_broker::console;
 use ottla_broker::lag::{self, Connection};
 use ottla_client::Target;
 use ottla_lag::Report;
-use ottla_link::command::{Command, Settings};
 use ottla_link::link::Dialer;
 use ottla_node::security::Keys;
-use ottla_part::common::BOOTSTRAP_SERVERS;
-use ottla_part::options::{self, Overrides};
+use ottla_service::command::{Command, Settings};
+use ottla_service::common::BOOTSTRAP_SERVERS;
+use ottla_service::options::{self, Overrides};
 
 pub(crate) use self::table::{groups_table, partitions_table};
 
@@ -163,7 +163,7 @@ impl LagOptions {
         if let Some(missing) = self.groups.iter().find(|id| report.group(id).is_none()) {
             return Err(format!(
                 "there is no group {}, or this user may not describe it",
-                ottla_part::terminal::escape(missing)
+                ottla_service::terminal::escape(missing)
             ));
         }
 

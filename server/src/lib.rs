@@ -2,18 +2,20 @@
 //!
 //! A node's sockets, files and threads are in `ottla_broker`.
 
+#![warn(unreachable_pub)]
+
 #[cfg(feature = "connect")]
 mod capture;
-pub mod certs;
+mod certs;
 mod child;
 pub mod classes;
 pub mod cli;
 mod commands;
 mod completions;
-pub mod container;
+mod container;
 mod data_folder;
 mod default_cluster;
-pub mod demo;
+mod demo;
 mod everyday;
 pub mod format;
 mod help;
@@ -31,16 +33,13 @@ mod recover;
 mod rest;
 #[cfg(feature = "s3")]
 mod s3;
-pub mod scripts;
+mod scripts;
 mod serve;
 #[cfg(feature = "streams")]
 mod streams_demos;
 mod testing;
 pub mod tools;
 mod up;
-
-/// The version of this binary.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version, with the commit where it is known.
 const BUILD: &str = env!("OTTLA_BUILD");

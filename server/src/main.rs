@@ -4,6 +4,6 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     // A node replaces this hook with its own, which exits on every panic.
-    ottla_link::panics::exit_unless_contained();
+    ottla_process::panics::exit_unless_contained();
     ottla_server::cli::run(std::env::args_os())
 }

@@ -1,18 +1,27 @@
 //! Tells the user of a command which broker it is waiting for, and the likely cure.
 
 use std::collections::HashMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::{Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use ottla_client::Target;
+use ottla_client::balancer::Report;
+use ottla_client::health::{WAITING_PROBE, Waiting};
 use ottla_link::reachability::{self, Cause, Outage};
-use ottla_part::terminal::escape;
+use ottla_service::terminal::escape;
+use ottla_tools::status_of_waiting;
+
+use crate::output::print_success;
 
 const POLL: Duration = Duration::from_millis(100);
 const POLLS_MIN: u32 = 4;
 const QUIET: Duration = Duration::from_secs(1);
 /// A distant or busy broker may need a second for TLS and a login, and is no outage.
 const QUIET_WITHOUT_FAILURE: Duration = Duration::from_secs(2);
+const PROBE_WAIT: Duration = Duration::from_secs(1);
+const PROBE_BYTES_MAX: u64 = 1 << 20;
 /// The short commands and their requests to the registry and Connect give up after this time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
 
@@ -24,26 +33,60 @@ struct Watcher {
 
 /// Starts a thread that warns on standard error of a broker that has been unreachable for a second.
 pub(crate) fn warn_in_background() {
+    watch_in_background(None);
+}
+
+/// Does the same for `ottla status` with `arguments`, which instead ends with the report of a node
+/// that waits for its quorum.
+pub(crate) fn watch_for_status(arguments: &[String]) {
+    watch_in_background(Some(arguments.to_vec()));
+}
+
+fn watch_in_background(of_status: Option<Vec<String>>) {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         reachability::observe();
-        std::thread::spawn(|| {
+        std::thread::spawn(move || {
             let mut watcher = Watcher::default();
             loop {
                 std::thread::sleep(POLL);
                 for outage in watcher.poll() {
-                    let quiet = if outage.cause == Cause::Silent {
-                        QUIET_WITHOUT_FAILURE
-                    } else {
-                        QUIET
-                    };
-                    if outage.duration >= quiet {
+                    let is_silent = outage.cause == Cause::Silent;
+                    if is_silent
+                        && !outage.has_reached_another
+                        && let Some(arguments) = &of_status
+                        && let Some(waiting) = ask_why_silent(&outage)
+                    {
+                        if let Some(exit) = status_of_waiting(arguments, &waiting) {
+                            _ = print_success(&exit.stdout);
+                            std::process::exit(exit.code);
+                        } else if outage.duration < PATIENCE {
+                            continue;
+                        }
+                    }
+
+                    if outage.duration
+                        >= if is_silent {
+                            QUIET_WITHOUT_FAILURE
+                        } else {
+                            QUIET
+                        }
+                    {
                         warn_once(&outage);
                     }
                 }
             }
         });
     });
+}
+
+/// Asks a broker that does not respond whether it waits for its quorum.
+fn ask_why_silent(Outage { target, .. }: &Outage) -> Option<Waiting> {
+    let mut addresses = (&*target.host, target.port).to_socket_addrs().ok()?;
+    let mut stream = addresses.find_map(|at| TcpStream::connect_timeout(&at, PROBE_WAIT).ok())?;
+    stream.set_read_timeout(Some(PROBE_WAIT)).ok()?;
+    stream.write_all(WAITING_PROBE).ok()?;
+    Waiting::parse(&io::read_to_string(stream.take(PROBE_BYTES_MAX)).ok()?)
 }
 
 /// Completes with an error message once a broker has been unreachable for [`PATIENCE`].
@@ -98,10 +141,16 @@ fn explain(outage: &Outage) -> String {
             format!("cannot be reached ({reason})"),
             "Start a broker with `ottla up`, or check the address.",
         ),
-        _ => (
-            "does not respond".to_owned(),
-            "Check the firewall and security.protocol. A node that waits for its quorum says so in its log.",
-        ),
+        Cause::Silent => {
+            let report = ask_why_silent(outage).and_then(|waiting| Report::parse(&waiting.report));
+            if let Some((_, sentence)) = report.iter().flat_map(|report| &report.reasons).next() {
+                return format!("{address} does not serve yet. {sentence}");
+            }
+            (
+                "does not respond".to_owned(),
+                "Check the firewall and security.protocol, and whether the node is still starting.",
+            )
+        }
     };
 
     if outage.has_reached_another {

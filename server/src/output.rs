@@ -3,7 +3,6 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use ottla_node::config::text as encoding;
 use ottla_tools::{Exit, Output};
 
 /// Prints to standard output and returns success, also if the pipe is closed.
@@ -19,14 +18,18 @@ pub(crate) fn print_failure(sentence: &str) -> ExitCode {
 }
 
 /// Prints the output of a tool that has finished or did not start, and returns its exit code.
-pub fn end(
+pub(crate) fn end(
     Exit {
         stdout,
         stderr,
         code,
     }: Exit,
 ) -> ExitCode {
-    print(&Output { stdout, stderr });
+    print(&Output {
+        stdout,
+        stderr,
+        ..Output::default()
+    });
     exit_code(code)
 }
 
@@ -39,11 +42,10 @@ pub(crate) fn exit_code(code: i32) -> ExitCode {
 pub(crate) fn print(output: &Output) {
     let mut stdout = io::stdout().lock();
     let written = stdout
-        .write_all(&encoding::bytes(&output.stdout))
+        .write_all(&output.records)
+        .and_then(|()| stdout.write_all(output.stdout.as_bytes()))
         .and_then(|()| stdout.flush());
-    let _ = io::stderr()
-        .lock()
-        .write_all(&encoding::bytes(&output.stderr));
+    let _ = io::stderr().lock().write_all(output.stderr.as_bytes());
     if written.is_err() {
         std::process::exit(0);
     }

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use ottla_link::command::Command;
-use ottla_part::{Row, Support, Table};
+use ottla_service::command::Command;
+use ottla_service::{Row, Support, Table};
 
 use crate::output::{print_failure, print_success};
 use crate::{child, default_cluster, outages};
@@ -24,8 +24,6 @@ const COMMANDS: &[&[Command]] = &[
     ottla_lake::COMMANDS,
     #[cfg(feature = "migrate")]
     ottla_migrate::COMMANDS,
-    #[cfg(feature = "import")]
-    ottla_import::COMMANDS,
 ];
 
 const TABLES: &[&[Table]] = &[
@@ -112,7 +110,7 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     }
 
     if child::is_child() && child::init_as_child().is_none() {
-        return print_failure("ottla up has ended before it gave this part its settings");
+        return print_failure("ottla up has ended before it gave this service its settings");
     }
     if command.name == LAKE.command {
         // Its writers move between threads, and each would keep the buffers of a commit.

@@ -16,8 +16,7 @@ that the node will start with. It prints what it has found, its plan and what
 would be lost, and changes nothing without --execute. See docs/recovery.md.
 
   --execute                  Carries the plan out, and keeps replaced files.
-  --lost ID,...              The nodes to give up; by default all other voters,
-                             or none if a voter has a new address.
+  --lost ID,...              The nodes to give up. No others are.
   --voters ID@HOST:PORT,...  The new addresses of all voters.
   --keep-voters              Leaves the quorum as it is: the others are intact.
   --all-topics               Takes the store's topics of other clusters too.
@@ -39,7 +38,15 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 /// Parses the command line of `ottla recover`. Returns the recovery options, such as `--lost`, and
 /// the remaining arguments, which give the node's configuration.
 fn parse(arguments: &[String]) -> Result<(Options, Vec<String>), String> {
-    let mut options = Options::default();
+    let typed = arguments
+        .iter()
+        .map(String::as_str)
+        .filter(|it| *it != "--execute");
+    let command = shlex::try_join(["ottla", "recover"].into_iter().chain(typed));
+    let mut options = Options {
+        command: command.map_err(|error| error.to_string())?,
+        ..Options::default()
+    };
     let mut of_node = Vec::new();
     let mut rest = arguments.iter().map(String::as_str);
     while let Some(argument) = rest.next() {

@@ -12,7 +12,7 @@ use ottla_auth::Keys;
 use ottla_link::http_client::{Client, is_https};
 use ottla_link::links::wait;
 use ottla_link::tls::Connector;
-use ottla_part::options::Overrides;
+use ottla_service::options::Overrides;
 use serde_json::Value;
 
 /// The options by which `ottla demo` and `ottla capture` find a running node.

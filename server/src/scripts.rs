@@ -13,19 +13,19 @@ use crate::output::{print_failure, print_success};
 use crate::{classes, parts, serve, tools};
 
 /// The script that starts a broker from a `server.properties`.
-pub const KAFKA_START: &str = "kafka-server-start";
+pub(crate) const KAFKA_START: &str = "kafka-server-start";
 /// The script that starts the node in ZooKeeper's place from a `zookeeper.properties`.
-pub const ZOOKEEPER_START: &str = "zookeeper-server-start";
+pub(crate) const ZOOKEEPER_START: &str = "zookeeper-server-start";
 /// The command that a container's entry point puts before the script.
-pub const ENTRYPOINT: &str = "entrypoint";
+pub(crate) const ENTRYPOINT: &str = "entrypoint";
 const KAFKA_STOP: &str = "kafka-server-stop";
 const ZOOKEEPER_STOP: &str = "zookeeper-server-stop";
 const RUN_CLASS: &str = "kafka-run-class";
 /// The command that lists running nodes by their Java class names.
-pub const JPS: &str = "jps";
+pub(crate) const JPS: &str = "jps";
 
 /// The scripts that there are, by their names in Kafka's `bin` (without `.sh`).
-pub const SCRIPTS: [&str; 9] = [
+pub(crate) const SCRIPTS: [&str; 9] = [
     KAFKA_START,
     KAFKA_STOP,
     ZOOKEEPER_START,
@@ -42,7 +42,7 @@ pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
 
 /// Runs Ottla's equivalent of the Kafka script `name`, such as `kafka-server-start`, or a service's
 /// command. Returns `None` for an unknown name.
-pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     if let Some(command) = parts::command(name) {
         return Some(match arguments.split_first() {
             Some((first, rest)) if first == "-daemon" => {

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use ottla_broker::logging;
 use ottla_broker::node::{self, joining};
-use ottla_link::process::create_default_folder;
-use ottla_link::{providers, text};
+use ottla_link::providers;
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
+use ottla_process::text;
 
 use crate::help::SERVERS;
 use crate::output::{print_failure, print_success};
@@ -64,7 +64,7 @@ pub(crate) fn to_exit_code(outcome: Result<(), String>) -> ExitCode {
 
 /// Tells whether a notice is a false "unknown key" warning about a `config.providers.*` key. Such
 /// keys are valid, although the node's table of keys does not list them.
-pub fn is_of_a_provider(notice: &Notice) -> bool {
+pub(crate) fn is_of_a_provider(notice: &Notice) -> bool {
     matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
 }
 
@@ -140,10 +140,10 @@ impl GivenSettings {
         for notice in notices.iter().filter(|notice| !is_of_a_provider(notice)) {
             tracing::warn!(target: "kafka.server", "{notice}");
         }
-        if config.log_dirs == [data_folder::default()] {
-            // The node reports a folder that cannot be created.
-            _ = create_default_folder(Path::new(data_folder::default()));
-        }
+        data_folder::prepare(
+            &config.log_dirs,
+            !is_zookeeper && self.is_file_without_log_dirs(),
+        );
 
         let assigned_id = match zookeeper::Connection::of(&self.settings) {
             Some(connection) if !is_zookeeper => joining::admit(&config, &connection)?,
@@ -160,12 +160,19 @@ impl GivenSettings {
         Ok(self.resolve(false)?.config)
     }
 
+    fn is_file_without_log_dirs(&self) -> bool {
+        let mut keys = self.settings.iter().map(|(key, _)| key);
+        self.file.is_some() && keys.all(|key| key != "log.dirs" && key != "log.dir")
+    }
+
     /// Validates the settings and builds the node's configuration. With `is_zookeeper`, it
     /// translates a ZooKeeper server's settings to a controller's.
     pub(crate) fn resolve(&self, is_zookeeper: bool) -> Result<Resolved, String> {
         let mut settings = self.settings.clone();
         if self.file.is_none() && !is_zookeeper {
             settings.insert(0, data_folder::setting());
+        } else if self.is_file_without_log_dirs() && !is_zookeeper {
+            settings.insert(0, data_folder::setting_for_file());
         }
         if is_zookeeper {
             java_options::lay_beneath(&mut settings);

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use ottla_link::{providers, text};
+use ottla_link::providers;
+use ottla_process::text;
 use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 
 use crate::output::print_failure;

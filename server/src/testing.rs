@@ -54,7 +54,8 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 
 /// Runs an async command to completion on a new single-threaded Tokio runtime.
 fn block_on(work: impl Future<Output = Result<ExitCode, String>>) -> Result<ExitCode, String> {
-    ottla_part::process::runtime(&mut tokio::runtime::Builder::new_current_thread())?.block_on(work)
+    ottla_service::process::runtime(&mut tokio::runtime::Builder::new_current_thread())?
+        .block_on(work)
 }
 
 /// Runs one node of a test cluster from its properties file, and exits when the parent closes
@@ -70,7 +71,7 @@ fn run_node(file: &String) -> ExitCode {
 /// Starts the test cluster, runs the user's command or waits for a stop signal, and then kills the
 /// cluster.
 async fn supervise(options: &Options) -> Result<ExitCode, String> {
-    ottla_part::process::raise_descriptor_limit();
+    ottla_service::process::raise_descriptor_limit();
     let mut stops = StopSignals::listen(options.command.is_empty())?;
     let workspace = Workspace::create(options.keep)?;
     let plan = Plan::new(options, &workspace.path)?;

@@ -7,7 +7,6 @@ mod schemas;
 mod security;
 mod zookeeper;
 
-use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, IsTerminal as _};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
@@ -15,8 +14,8 @@ use std::time::Duration;
 
 use ottla_base::time::Instant;
 use ottla_client::{LinkEffect, LinkEvent};
-use ottla_link::process::{now, wait_for_interrupts};
-use ottla_node::config::text as encoding;
+use ottla_process::{now, wait_for_interrupts};
+use ottla_text::encoding;
 use ottla_tools::{
     CHECK, Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool,
     ToolCx, ToolEvent, ZOOKEEPER_SHELL,
@@ -27,7 +26,8 @@ use ottla_broker::store::lock::DirectoryLocks;
 use ottla_link::compressors::compressors;
 use ottla_link::link::Dialer;
 use ottla_link::links::Links;
-use ottla_link::{providers, text};
+use ottla_link::providers;
+use ottla_process::text;
 
 use crate::output::{end, exit_code, print};
 
@@ -82,7 +82,7 @@ pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Tells whether `name`, with or without `.sh`, is one of the tools.
-pub fn is_tool(name: &str) -> bool {
+pub(crate) fn is_tool(name: &str) -> bool {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     all_names().any(|tool| tool == name)
 }
@@ -134,7 +134,7 @@ pub(crate) fn help(name: &str, subcommand: Option<&str>) -> String {
             name,
             &arguments,
             &Environment::default(),
-            &mut ottla_link::process::rng(),
+            &mut ottla_process::rng(),
         )
         .and_then(Result::err),
     };
@@ -169,23 +169,19 @@ fn try_run(
         environment.secure_links();
     }
 
-    let mut tool = match ottla_tools::start(
-        name,
-        &arguments,
-        &environment,
-        &mut ottla_link::process::rng(),
-    ) {
-        Some(Ok(tool)) => tool,
-        Some(Err(exit)) => return Ok(end(exit)),
-        None => return Ok(end(Exit::not_found(name))),
-    };
+    let mut tool =
+        match ottla_tools::start(name, &arguments, &environment, &mut ottla_process::rng()) {
+            Some(Ok(tool)) => tool,
+            Some(Err(exit)) => return Ok(end(exit)),
+            None => return Ok(end(Exit::not_found(name))),
+        };
     prepare(&mut tool)?;
 
     let properties = (&security::client_properties(&arguments, &environment)).into();
     for warning in ottla_tools::client_config::warnings(name, &properties) {
         print(&Output {
-            stdout: String::new(),
             stderr: format!("WARN {warning}\n"),
+            ..Output::default()
         });
     }
 
@@ -205,7 +201,9 @@ fn try_run(
 
     let asks_zookeeper = tool.zookeeper().is_some() || name == ZOOKEEPER_SHELL;
     // A tool that asks ZooKeeper has its own warnings.
-    if is_users_command && !asks_zookeeper {
+    if is_users_command && name == "status" {
+        crate::outages::watch_for_status(&arguments);
+    } else if is_users_command && !asks_zookeeper {
         crate::outages::warn_in_background();
     }
     Ok(exit_code(run_event_loop(tool, dialer, asks_zookeeper)))
@@ -295,7 +293,11 @@ fn file_option(option: &str) -> Option<&'static str> {
 /// Builds a command-line tool's environment: the current directory, and the contents of the files
 /// that its options name. The error is a message for the user.
 fn environment(arguments: &[String]) -> Result<Environment, String> {
-    let mut files = BTreeMap::new();
+    let current_directory = std::env::current_dir().unwrap_or_default();
+    let mut environment = Environment {
+        current_directory: current_directory.to_string_lossy().into_owned(),
+        ..Environment::default()
+    };
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let (option, attached) = match argument.split_once('=') {
@@ -306,42 +308,39 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
             let Some(path) = attached.or_else(|| rest.next().cloned()) else {
                 continue;
             };
-            preload_file(&mut files, path, CLIENT_OPTIONS.contains(&option))?;
+            preload_file(&mut environment, path, CLIENT_OPTIONS.contains(&option))?;
         }
     }
-
-    let current_directory = std::env::current_dir()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned();
-    Ok(Environment {
-        files,
-        current_directory,
-        waiting_max: None,
-        takes_bytes: true,
-    })
+    Ok(environment)
 }
 
-/// Loads a file that a command-line tool needs into `files`, keyed by its path. `is_of_client`
+/// Adds a file that a command-line tool needs to its `environment`. `is_of_client`
 /// marks a client configuration, whose config provider references are resolved. If the file names a
 /// metadata directory, that directory's `meta.properties` is loaded too. A missing file is left for
 /// the tool to report.
 fn preload_file(
-    files: &mut BTreeMap<String, String>,
+    environment: &mut Environment,
     path: String,
     is_of_client: bool,
 ) -> Result<(), String> {
-    let Ok(mut text) = text::read(&path) else {
+    let Ok(bytes) = std::fs::read(&path) else {
         return Ok(());
     };
+    let mut text = encoding::decode(&bytes);
+    if encoding::is_garbled(&text) {
+        environment.binary_files.insert(path.clone(), bytes.into());
+    }
+
     if is_of_client {
         text = providers::expanded(&path, text)?;
     }
     if let Some(directory) = ottla_tools::metadata_directory(&text) {
         let meta = ottla_tools::meta_properties(&directory);
-        files.extend(text::read(&meta).map(|text| (meta, text)));
+        environment
+            .files
+            .extend(text::read(&meta).map(|text| (meta, text)));
     }
-    files.insert(path, text);
+    environment.files.insert(path, text);
     Ok(())
 }
 
@@ -417,7 +416,8 @@ fn run_event_loop(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
             output.stdout.push_str(prompts.unwrap_or_default());
 
             // Waiting events are handled before anything is printed.
-            if tool.exit_code().is_none() && output.stdout.len() + output.stderr.len() < 64 << 10 {
+            let unprinted = output.records.len() + output.stdout.len() + output.stderr.len();
+            if tool.exit_code().is_none() && unprinted < 64 << 10 {
                 event = inbox.try_recv().ok().map(|Event(event)| event);
             }
         }
@@ -462,7 +462,7 @@ fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>) {
     let mut read = Vec::new();
     while matches!(input.read_until(b'\n', &mut read), Ok(1..)) {
         for line in lines(&read) {
-            let line = encoding::of_bytes(line);
+            let line = bytes::Bytes::copy_from_slice(line);
             if tokens.send(()).is_err() || events.send(Event(ToolEvent::Line(line))).is_err() {
                 return;
             }

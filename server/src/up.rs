@@ -13,7 +13,7 @@ use ottla_broker::{logging, node};
 use ottla_node::config::{BrokerConfig, Origin, SINGLE_NODE, Scope, Setting, key};
 use ottla_node::quorum::other_controllers;
 use ottla_node::security::Keys;
-use ottla_part::options::Overrides;
+use ottla_service::options::Overrides;
 
 use self::children::{Children, Event};
 use self::logins::Login;
@@ -34,7 +34,7 @@ const PARTS_BINARY: &str = "OTTLA_PARTS";
 
 #[derive(clap::Parser)]
 struct Arguments {
-    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PARTS.map(|part| part.name))]
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = PARTS.map(|part| part.name))]
     without: Vec<String>,
     #[command(flatten)]
     overrides: Overrides,
@@ -57,7 +57,7 @@ pub(crate) struct PlannedPart {
 /// Runs `ottla up`: a node and its services, until Ctrl-C.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let started = Instant::now();
-    let parsed = ottla_part::options::parse("up", arguments);
+    let parsed = ottla_service::options::parse("up", arguments);
     to_exit_code(parsed.and_then(|arguments| serve(&arguments, started)))
 }
 
@@ -92,7 +92,7 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
     let mut hold = Some(console.hold_ready());
     move |event| match event {
         Event::PortBusy(address) => eprintln!(
-            "The part {name} is skipped: {address} is taken. It starts once that is free; or choose another port with \
+            "The service {name} is skipped: {address} is taken. It starts once that is free; or choose another port with \
              --override {name}.listeners=http://127.0.0.1:PORT."
         ),
         Event::Placed(url) => console.add_started(name, &url),
@@ -101,11 +101,11 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
         }
         Event::Late => {
             if hold.take().is_some() {
-                eprintln!("The part {name} is not ready, and the node no longer waits for it.");
+                eprintln!("The service {name} is not ready, and the node no longer waits for it.");
             }
         }
         Event::Exited(reason, backoff) => {
-            eprintln!("The part {name} has ended ({reason}), and starts again in {backoff:?}.");
+            eprintln!("The service {name} has ended ({reason}), and starts again in {backoff:?}.");
             hold.take();
         }
     }
@@ -194,8 +194,10 @@ mod tests {
             .into_iter()
             .chain(line.split_whitespace())
             .map(str::to_owned);
-        let (given, wanted) =
-            super::load_settings(&ottla_part::options::parse("up", &Vec::from_iter(words))?)?;
+        let (given, wanted) = super::load_settings(&ottla_service::options::parse(
+            "up",
+            &Vec::from_iter(words),
+        )?)?;
         Ok((given.resolve(false)?.config, wanted))
     }
 
@@ -226,10 +228,8 @@ mod tests {
         };
         assert_eq!(defaults("node.id=1"), Ok((1, "./data".into())));
         assert_eq!(defaults("log.dir=/a"), Ok((1, "/a".into())));
-        assert_eq!(
-            defaults("zookeeper.connect=a:2181"),
-            Ok((3, "/tmp/kafka-logs".into()))
-        );
+        let of_file = crate::data_folder::setting_for_file().1.value;
+        assert_eq!(defaults("zookeeper.connect=a:2181"), Ok((3, of_file)));
     }
 
     #[test]

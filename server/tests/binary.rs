@@ -119,7 +119,7 @@ fn the_parts_of_up_come_back_and_end_with_it() {
         let mut lines = BufReader::new(child.stderr.take().expect("piped"))
             .lines()
             .map_while(Result::ok);
-        assert!(lines.any(|line| line.starts_with("The part sql is skipped: ")));
+        assert!(lines.any(|line| line.starts_with("The service sql is skipped: ")));
         assert!(lines.any(|line| line.contains("the schema registry is ready")));
 
         let parent = child.id().to_string();
@@ -133,7 +133,7 @@ fn the_parts_of_up_come_back_and_end_with_it() {
             }
         }
 
-        assert!(lines.any(|line| line.starts_with("The part registry has ended")));
+        assert!(lines.any(|line| line.starts_with("The service registry has ended")));
         assert!(lines.any(|line| line.contains("the schema registry is ready")));
         signal(&child, name);
 

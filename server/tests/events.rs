@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
-use ottla_base::feed::{self, Feed};
 use ottla_base::ids::{NodeId, TopicPartition};
-use ottla_base::trace::TraceEvent;
 use ottla_broker::store::FileStore;
+use ottla_node::feed::{self, Feed};
+use ottla_node::trace::TraceEvent;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};

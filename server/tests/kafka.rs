@@ -12,8 +12,6 @@ use ottla_broker::listeners::kafka::{KafkaListener, Limits, Stops};
 use ottla_broker::memory::Memory;
 use ottla_broker::store::Durable;
 use ottla_link::compressors::compressors;
-use ottla_log::record::compression::Compressors;
-use ottla_log::record::{BatchBuilder, BatchOptions, batches};
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::produce_request::{
@@ -22,6 +20,8 @@ use ottla_protocol::messages::produce_request::{
 use ottla_protocol::{
     Decoder, Encoder, Message, Piece, Records, Request, ResponseHeader, encode_request,
 };
+use ottla_record::compression::Compressors;
+use ottla_record::{BatchBuilder, BatchOptions, batches};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

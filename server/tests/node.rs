@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use ottla_broker::store::FileStore;
-use ottla_log::record::compression::Compressors;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use ottla_protocol::{ErrorCode, Records};
+use ottla_record::compression::Compressors;
 
 use crate::kafka;
 

@@ -49,6 +49,9 @@ impl LogStore for StallingStore {
         self.files.append(file, parts)
     }
 
+    fn write_at(&mut self, file: &File, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.files.write_at(file, at, bytes)
+    }
     fn create_dir(&mut self, path: &str) -> Result<(), StoreError> {
         self.files.create_dir(path)
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_node::config::{Scope, key, parse_properties};
+use ottla_node::config::{Scope, key};
 use ottla_tests::program::{class_path, command, run, run_with};
 use ottla_tests::recorded;
+use ottla_text::properties::parse_properties;
 
 /// Values at and beyond the edges of every type and validator.
 const VALUES: &[&str] = &[

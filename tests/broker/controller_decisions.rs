@@ -15,7 +15,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_node::config::{BrokerConfig, Origin, Setting};
@@ -25,6 +24,7 @@ use ottla_node::metadata::{
     ConfigResourceType, MetadataImage, MetadataRecord, MetadataState, MetadataVersion,
     PartitionRegistration, record,
 };
+use ottla_planted::Planted;
 use ottla_protocol::messages::*;
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, TopicRecord};
 use ottla_protocol::{Bytes, Encoder, ErrorCode, Message, Request, Uuid};

@@ -4,10 +4,6 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ottla_log::record::compression::CompressionType;
-use ottla_log::record::{
-    BatchBuilder, BatchOptions, Compressors, ControlRecordType, EndTxnMarker, TimestampType,
-};
 use ottla_protocol::records::embedded::consumer_protocol_assignment::TopicPartition;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use ottla_protocol::records::group::group_metadata_value::MemberMetadata;
@@ -21,6 +17,10 @@ use ottla_protocol::records::remote::{
 };
 use ottla_protocol::records::{GroupKey, GroupValue};
 use ottla_protocol::{Encoder, Message as _, Uuid};
+use ottla_record::compression::CompressionType;
+use ottla_record::{
+    BatchBuilder, BatchOptions, Compressors, ControlRecordType, EndTxnMarker, TimestampType,
+};
 use ottla_tests::dump::dumped_alike;
 
 const NOW: i64 = 1_760_000_000_000;

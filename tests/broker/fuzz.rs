@@ -3,7 +3,7 @@
 use std::{env, thread};
 
 use ottla_base::rng::Rng;
-use ottla_tests::fuzz::ENTRIES;
+use ottla_fuzz_entries::ENTRIES;
 
 /// The inputs per target. `OTTLA_FUZZ_COUNT` deepens a run, `OTTLA_FUZZ_SEED` repeats one.
 const COUNT: u64 = 300;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, process, thread};
 
 use bytes::Bytes;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_tests::load::Client;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{command, run};

@@ -12,17 +12,17 @@ use std::time::Duration;
 use ottla_base::ids::ConnectionId;
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
-use ottla_log::record::Compressors;
 use ottla_log::{LogStore, MemoryStore};
 use ottla_node::broker::RequestContext;
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_node::controller::{self, ControllerEvent, ControllerRequest};
 use ottla_node::coordinator::Token;
 use ottla_node::machine::{Cx, Effect, Effects, SyncOutcome};
+use ottla_node::trace::Traces;
 use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
+use ottla_record::Compressors;
 use ottla_tests::peer::free_ports;
 use ottla_tests::program::{java, run};
 use ottla_tests::wait::Wait;

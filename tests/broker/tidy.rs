@@ -191,7 +191,8 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
     let banned: Vec<String> = banned.iter().map(ToString::to_string).collect();
     let core: Vec<_> = rust_files()
         .into_iter()
-        .filter(|(name, _)| name.starts_with("core/") && name.contains("/src/"))
+        .filter(|(name, _)| name.starts_with("core/") || name.starts_with("web/playground/"))
+        .filter(|(name, _)| name.contains("/src/"))
         .collect();
     let code: Vec<_> = core
         .into_iter()
@@ -210,7 +211,7 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
 
 #[test]
 fn no_module_of_a_node_imports_a_higher_one() {
-    const FLOORS: &str = "config metadata security request authorizer loggers incidents metrics rate remote \
+    const FLOORS: &str = "trace feed config metadata security request authorizer loggers incidents metrics rate remote \
         close_cause effect quorum coordinator replicated_log replication partition controller zookeeper broker machine=broker recovery";
     report(&imports_upwards("core/node/src/", FLOORS));
 }
@@ -275,31 +276,35 @@ fn imports_upwards(source: &str, floors: &str) -> Vec<String> {
     faults
 }
 
+/// Only tests may depend on a higher layer.
 #[test]
-fn no_library_depends_on_a_broker() {
-    let manifests = tracked()
-        .into_iter()
-        .filter(|(name, _)| name.starts_with("libs/") && name.ends_with("Cargo.toml"));
-    let without_tests = |(name, text): (String, String)| {
-        (
-            name,
-            text.split("[dev-dep").next().unwrap_or_default().to_owned(),
-        )
-    };
-    let brokers = [
-        "node",
-        "tools",
-        "sim",
-        "playground",
-        "core",
-        "broker",
-        "server",
-    ]
-    .map(|name| format!("ottla-{name}"));
-    report(&lines_with(
-        &manifests.map(without_tests).collect::<Vec<_>>(),
-        &brokers,
-    ));
+fn each_layer_depends_only_on_those_below_it() {
+    const LAYERS: [&str; 3] = ["core/", "libs/", "services/"];
+    const BROKER: [&str; 4] = ["core/log/", "core/node/", "core/sim/", "core/tools/"];
+    let mut manifests = tracked();
+    manifests.retain(|(name, _)| name.ends_with("/Cargo.toml"));
+    let layer = |path: &str| LAYERS.iter().position(|layer| path.starts_with(layer));
+    let mut faults = Vec::new();
+
+    for (path, manifest) in &manifests {
+        let Some(own) = layer(path) else {
+            continue;
+        };
+        let dependencies = manifest.split("dev-dependencies]").next().unwrap_or("");
+        for (other, its_manifest) in &manifests {
+            let name = its_manifest.split('"').nth(1).unwrap_or("");
+            let is_used = [" ", "."]
+                .iter()
+                .any(|end| dependencies.contains(&format!("\n{name}{end}")));
+            let is_higher = layer(other).is_none_or(|layer| layer > own);
+            // A program that uses a library or a service compiles no broker.
+            let is_broker = own > 0 && BROKER.iter().any(|folder| other.starts_with(folder));
+            if is_used && (is_higher || is_broker) {
+                faults.push(format!("{path} depends on {name}"));
+            }
+        }
+    }
+    report(&faults);
 }
 
 /// A library without unit tests or examples switches their harness off, which saves compiling it.
@@ -369,7 +374,10 @@ fn every_suite_with_ignored_tests_is_in_a_phase() {
             continue;
         };
 
-        let program = package.replace("libs/", "").replace('-', "_");
+        let program = package
+            .replace("libs/", "")
+            .replace("services/", "")
+            .replace('-', "_");
         for suite in text
             .lines()
             .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
@@ -394,11 +402,13 @@ fn only_the_public_crates_hide_items_or_leave_room_for_more() {
         "libs/schema/",
         "libs/streams/",
     ];
-    const REEXPORTED: [&str; 4] = [
+    const REEXPORTED: [&str; 6] = [
         "core/auth/src/keys.rs",
+        "core/base/src/registry_error.rs",
         "core/client/src/consumer/assignment.rs",
         "core/client/src/consumer/chosen_commits.rs",
         "core/protocol/",
+        "libs/formats/",
     ];
     let mut files = rust_files();
     files.retain(|(name, _)| {

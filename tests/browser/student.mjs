@@ -10,7 +10,7 @@ import { serve } from "./serve.mjs";
 
 /** @typedef {Awaited<ReturnType<typeof open>>["page"]} Page */
 
-const TUTORIALS = join(ROOT, "core/playground/src/shell/tutorials");
+const TUTORIALS = join(ROOT, "web/playground/src/shell/tutorials");
 const LOW_LAPTOP = { width: 1366, height: 650 };
 
 /** @type {(page: Page) => Promise<void>} */
@@ -29,7 +29,7 @@ async function answer(page, button) {
 }
 
 /**
- * `core/playground/src/shell/tutorials.rs` describes the form of these files.
+ * `web/playground/src/shell/tutorials.rs` describes the form of these files.
  * @type {(page: Page, tutorial: string) => Promise<void>}
  */
 async function follow(page, tutorial) {

@@ -63,7 +63,7 @@ async function teaches(browser, url) {
  * is solved as it was.
  */
 async function remembers(browser, url) {
-  const [link] = readFileSync(join(ROOT, "core/playground/src/session/released.txt"), "utf8").split("\n");
+  const [link] = readFileSync(join(ROOT, "web/playground/src/session/released.txt"), "utf8").split("\n");
   const lesson = readFileSync(join(ROOT, "www/lessons/1.json")).toString("base64url");
   const page = await browser.newPage({ viewport: LAPTOP });
   await page.goto(`${url}?lang=ko&theme=light&seed=1#${link.split(" ")[1]}~${lesson}`);

@@ -3,7 +3,6 @@
 //! - [`load`] asks again until it is answered;
 //! - [`batch`] makes record batches, right and wrong ones;
 //! - [`dump`] dumps files with both tools;
-//! - [`fuzz`] takes any bytes wherever bytes of others come in;
 //! - [`peer`] starts Apache Kafka and Ottla with one interface;
 //! - [`part`] starts a part and calls its REST API; [`databases`] starts those of connectors;
 //! - [`wait`] checks a condition until it holds;
@@ -17,7 +16,6 @@
 pub mod batch;
 pub mod databases;
 pub mod dump;
-pub mod fuzz;
 pub mod load;
 pub mod part;
 pub mod peer;

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_log::record::{Compressors, Record, batches};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -14,6 +13,7 @@ use ottla_protocol::messages::{
     CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ProduceRequest,
 };
 use ottla_protocol::{ErrorCode, Request};
+use ottla_record::{Compressors, Record, batches};
 
 use crate::wait::Wait;
 use crate::wire::{ANSWER_MAX, Wire};

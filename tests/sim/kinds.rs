@@ -1,6 +1,6 @@
 //! The kinds of worlds that the simulator knows.
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 use ottla_playground::visitor::{self, Acks};
 use ottla_sim::checks::Checker;
 use ottla_sim::cluster::{Feature, Preset, Protocols};
@@ -79,6 +79,9 @@ pub fn world() -> Kind {
             Mutation::CompactionIgnoresAbsentReplica,
             Mutation::UploadNotVerified,
             Mutation::JournalReusedEarly,
+            Mutation::LeaderAcknowledgesUnsynced,
+            Mutation::FollowerAcknowledgesUnsynced,
+            Mutation::OwnLogTrusted,
             Mutation::WakeUpLost,
             Mutation::OlderSegmentKept,
         ],

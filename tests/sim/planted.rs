@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 use ottla_sim::cluster::Trim;
 
 use super::runner::{Kind, each, run_guarded};

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 use ottla_sim::cluster::{Trim, shrink};
 
 /// Shorter runs need neither inject every kind of fault nor exercise every checker.

@@ -2,7 +2,7 @@
 
 It runs as root under `unshare --mount --net`, so that it can reach nothing but its own loopback.
 `OTTLA_TOFU` names conda-forge's environment with OpenTofu and its AWS provider, `OTTLA_RELEASED` the binary
-of the last release, and `OTTLA_RELEASE` its commit. The test itself stands in for systemd.
+of the oldest release, and `OTTLA_RELEASE` its commit. The test itself stands in for systemd.
 """
 
 import json
@@ -160,7 +160,7 @@ class Ec2(unittest.TestCase):
         own = ["--command-config", f"{machine.data}/client.properties"]
         has(self.place.run(OTTLA, "tail", "menu", *own), "커피")
 
-    def test_the_last_release_is_upgraded_with_its_state_and_its_disk(self) -> None:
+    def test_the_oldest_release_is_upgraded_with_its_state_and_its_disk(self) -> None:
         self.use(os.environ["OTTLA_RELEASE"])
         machine = self.boot(os.environ["OTTLA_RELEASED"])
         self.write_record(machine)
@@ -237,9 +237,10 @@ class Ec2(unittest.TestCase):
         return str(self.place.run(str(TOFU / "bin/tofu"), command, "-no-color", *options, code=code))
 
     def use(self, commit: str | None) -> None:
+        history = os.environ.get("OTTLA_HISTORY", str(DEPLOY))
         for name in ("main.tf", "user-data.sh"):
             show = (
-                ["git", "-C", str(DEPLOY), "show", f"{commit}:./ec2/{name}"]
+                ["git", "-C", history, "show", f"{commit}:server/deploy/ec2/{name}"]
                 if commit
                 else ["cat", f"{DEPLOY}/ec2/{name}"]
             )

@@ -101,11 +101,11 @@ class Folders(unittest.TestCase):
         for node in second, first:
             node.stop()
         recover = [OTTLA, "recover", second.file, "--join", first.broker]
-        has(self.place.run(*recover), "Give up")
+        has(self.place.run(*recover), "--lost 1")
 
         second.controller = address()
         second.configure()
-        lacks(self.place.run(*recover), "Give up")
+        lacks(self.place.run(*recover), "Give up", "--lost")
         plan = self.place.run(*recover, "--voters", f"1@{address()}")
         has(plan, "Reach voter 1")
         lacks(plan, "Give up")

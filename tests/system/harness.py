@@ -159,6 +159,12 @@ def first_voters(*nodes: Node) -> str:
     return ",".join(f"{node.id}@{node.controller}:ZGlyZWN0b3J5LW9mLW5v{node.id}A" for node in nodes)
 
 
+def start(*nodes: Node) -> None:
+    """Starts nodes that need each other to get ready."""
+    for node in [node.start() for node in nodes]:
+        node.ready()
+
+
 def three(place: Folder, is_static: bool, *lines: str, binary: str = OTTLA) -> list[Node]:
     nodes = [Node(place, number) for number in (1, 2, 3)]
     for node in nodes:

@@ -1,4 +1,4 @@
-"""`ottla.log.sync=journal` in the binary. The simulator has the power losses at any moment."""
+"""The journal in the binary. The simulator has the power losses at any moment."""
 
 import os
 import signal
@@ -12,7 +12,7 @@ class Journal(unittest.TestCase):
     def setUp(self) -> None:
         """Acknowledges a record, kills the node, and takes that record out of its segment."""
         place = self.enterContext(folder())
-        self.node = Node(place, 1).configure(*ALONE, "ottla.log.sync=journal").start().ready()
+        self.node = Node(place, 1).configure(*ALONE).start().ready()
         self.journal = place.path / "data-1/.ottla_journal"
         until("the journal is in use", lambda: self.write("early") and b"early" in self.journal.read_bytes())
         segment = next(place.path.glob("data-1/t-0/*.log"))
@@ -30,7 +30,7 @@ class Journal(unittest.TestCase):
         return self.node.tool(f"console-consumer --topic t --partition 0 --offset 0 --max-messages {end}")
 
     def test_it_is_replayed_whatever_the_setting(self) -> None:
-        self.node.configure(*ALONE).start().ready()
+        self.node.configure(*ALONE, "ottla.log.sync=none").start().ready()
         has(self.read(), "acknowledged")
         self.assertFalse(self.journal.exists())
 

@@ -6,7 +6,20 @@ import subprocess
 import unittest
 
 from confluent_kafka import Producer
-from harness import OTTLA, PATIENCE_S, Node, address, folder, has, lacks, produce, servers, three, until
+from harness import (
+    OTTLA,
+    PATIENCE_S,
+    Node,
+    address,
+    folder,
+    has,
+    lacks,
+    produce,
+    servers,
+    start,
+    three,
+    until,
+)
 from stores import ALONE, QUICK, Topic
 
 SETTINGS = [*QUICK, "ottla.remote.storage=store"]
@@ -132,11 +145,13 @@ class Recovery(unittest.TestCase):
         stale.rename(metadata)
 
         before = {path: path.stat().st_mtime_ns for path in self.data.rglob("*")}
-        has(recover(survivor), "Give up these nodes and their replicas: 2, 3", "t-0", "Nothing was changed")
+        has(recover(survivor), "ottla recover 1.properties --lost 2,3", "Nothing was changed")
+        plan = recover(survivor, "--lost", "2,3")
+        has(plan, "Give up these nodes and their replicas: 2, 3", "t-0", "Nothing was changed")
         self.assertEqual(before, {path: path.stat().st_mtime_ns for path in self.data.rglob("*")})
-        kill_recover(survivor, 100)
+        kill_recover(survivor, 100, "--lost", "2,3")
         has(survivor.refusal(), "was interrupted")
-        has(recover(survivor, "--execute"), "files are kept in")
+        has(recover(survivor, "--lost", "2,3", "--execute"), "files are kept in")
         survivor.start().ready()
         for node in others:
             node.start()
@@ -154,13 +169,24 @@ class Recovery(unittest.TestCase):
         shutil.rmtree(self.place.path / "data-3")
         recover(nodes[0], "--lost", "3", "--execute")
         nodes[2].format()
-        for node in nodes:
-            node.start().ready()
+        start(*nodes)
         until("all have a replica", lambda: len(nodes[0].partitions("t")[0].isrs) == 3)
         topic.check()
 
+    def test_a_recovery_of_every_node_splits_no_cluster(self) -> None:
+        nodes = three(self.place, False, *QUICK)
+        for node in nodes:
+            node.stop(signal.SIGKILL)
+        for node in nodes:
+            has(recover(node, "--execute", code=1), "Nothing was changed", "--lost")
+        for node in nodes[:2]:
+            has(recover(node, "--lost", "3", "--execute"), "Keep the voters 1, 2")
+        start(*nodes[:2])
+        nodes[0].tool("topics --create --topic t")
+        until("the other node has the topic", lambda: nodes[1].partitions("t"))
+
     def test_a_follower_keeps_what_a_stale_leader_lacks(self) -> None:
-        stale, follower, lost = three(self.place, True, *QUICK)
+        stale, follower, lost = three(self.place, True, *QUICK, "ottla.log.sync=none")
         stale.tool("topics --create --topic t --replica-assignment 1:2:3")
         produce({"bootstrap.servers": stale.broker}, "t", ["shared"])
         stale.stop(signal.SIGKILL)
@@ -168,8 +194,7 @@ class Recovery(unittest.TestCase):
         for node in (follower, lost):
             node.stop(signal.SIGKILL)
         has(recover(stale, "--lost", "3", "--execute"), "only another survivor")
-        for node in (stale, follower):
-            node.start().ready()
+        start(stale, follower)
         until("it warns", lambda: "may have been acknowledged" in self.place.log())
         self.assertIn(b"acknowledged", next(self.place.path.glob("data-2/t-0.*-stray/*.log")).read_bytes())
 

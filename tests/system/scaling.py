@@ -115,9 +115,9 @@ class Scaling(unittest.TestCase):
         with traffic(cluster.brokers[1]):
             cluster.add(2)
             cluster.add(3)
-            has(cluster.run("status --wait"), "only one replica of t")
-            cluster.run("replicas t 3")
             cluster.settle(1, 2, 3)
+            has(cluster.run("kafka-topics --describe --topic t"), "ReplicationFactor: 3")
+            cluster.run("replicas t 3")
             has(cluster.run("remove 3", code=1), "Too few brokers")
             cluster.add(4)
             cluster.settle(1, 2, 3, 4)
@@ -145,8 +145,9 @@ class Scaling(unittest.TestCase):
         cluster.kill(2)
         shutil.rmtree(self.place.path / "data-2")
         cluster.start(2)
-        cluster.run("kafka-topics --create --topic lone --partitions 4")
+        cluster.run("kafka-topics --create --topic lone --partitions 4 --replication-factor 1")
         cluster.settle(1, 2, 3, 4)
+        has(cluster.run("status"), "only one replica of lone")
         cluster.kill(1)
         has(cluster.run("remove 1", code=1), "The last replica of lone-")
         threshold = "confluent.balancer.heal.broker.failure.threshold.ms=1000"

@@ -115,7 +115,7 @@ class Soak:
             self.resources.sample(self.minute(), node)
 
     def upgrade(self) -> None:
-        for change, settings in (("is upgraded", ""), ("gets the journal and short expiries", AFTER_UPGRADE)):
+        for change, settings in (("is upgraded", ""), ("gets short expiries", AFTER_UPGRADE)):
             for node in self.cluster.nodes:
                 time.sleep(min(self.minutes / 2, 20))
                 self.say(f"node {node.id} {change}")

@@ -38,7 +38,6 @@ lake.commit.ms=10000
 # Records and tombstones outlast the longest outage. Everything else expires within one.
 # By its dirty ratio alone, a log that gains keys would gather ever more segments between two cleanings.
 AFTER_UPGRADE = """
-ottla.log.sync=journal
 log.retention.ms=600000
 log.cleaner.delete.retention.ms=600000
 log.cleaner.max.compaction.lag.ms=120000

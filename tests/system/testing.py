@@ -353,7 +353,8 @@ class Up(InFolder):
         node = Node(self.place, 1).configure(*lines)
         with socket.create_server(("127.0.0.1", int(busy.split(":")[1]))):
             node.process = self.place.start(OTTLA, "up", node.file, "--without=sql,lake")
-            until("it waits", lambda: "is taken" in self.place.log() and "parts" in node.get("/ready").text)
+            until("the port is named", lambda: "is taken" in self.place.log())
+            until("it waits", lambda: "services" in node.get("/ready").text)
         until("it is ready", lambda: "Kafka Server started" in self.place.log())
         for name in "registry", "connect":
             url = self.place.log().split(f"\n  {name} ")[1].split()[0]

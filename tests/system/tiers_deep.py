@@ -11,7 +11,7 @@ from unittest import mock
 
 import manual
 from confluent_kafka import KafkaException
-from harness import OTTLA, ROOT, Node, folder, lacks, three, until, voters
+from harness import CLUSTER, OTTLA, ROOT, Node, folder, lacks, three, until, voters
 from stores import ALONE, LOCAL_PLUGIN, QUICK, Bucket, Topic, start_kafka
 
 
@@ -84,7 +84,8 @@ class Tiers(unittest.TestCase):
             topic.check()
             self.assertEqual(topic.offset(1), 0)
         topic.tool("topics --delete")
-        until("the store is empty", lambda: not list(self.place.path.glob("store/*/*")))
+        kept = [f"ottla-owner-{CLUSTER}"]
+        until("the store is empty", lambda: [it.name for it in self.place.path.glob("store/*/*")] == kept)
 
     def test_each_broker_follows_the_other_from_the_store(self) -> None:
         ottla, kafka = nodes = [Node(self.place, 1), Node(self.place, 2)]

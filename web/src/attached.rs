@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use ottla_base::feed::{self, Feed, FrameError};
 use ottla_client::{LinkEffect, LinkEvent};
+use ottla_node::feed::{self, Feed, FrameError};
 use ottla_playground::{Attached, Line, Sheet};
 use web_sys::DedicatedWorkerGlobalScope;
 

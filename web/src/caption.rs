@@ -1,7 +1,7 @@
 //! The caption above the picture: the last event, or the cluster's state.
 
 use crate::draw::shorten;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::playground::{
     Event, Fate, Headline, Moment, MomentKind, PartitionView, TopicView, View, Wording,
 };
@@ -87,8 +87,20 @@ impl Caption {
     pub fn about(lang: Lang, view: &View, event: Option<&Event>, topic: Option<&str>) -> Self {
         let (sentence, numbers) = match (quorum::lost(view), event) {
             (Some((well, all)), _) => (
-                lang.fill(Text::NoMajority, &[]),
-                lang.fill(Text::NoElection, &[&well, &all]),
+                lang.fill(
+                    t(
+                        "컨트롤러 과반수가 없습니다",
+                        "The controllers have no majority",
+                    ),
+                    &[],
+                ),
+                lang.fill(
+                    t(
+                        "{0}/{1} · 새 리더를 선출할 수 없습니다",
+                        "{0} of {1} · no leader can be elected",
+                    ),
+                    &[&well, &all],
+                ),
             ),
             (None, Some(event)) => event_caption(lang, view, event, topic),
             (None, None) => idle_caption(lang, view, topic),
@@ -125,9 +137,9 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
             let place = name(&loss.topic, loss.partition);
             let value = shorten(&first.value, 16);
             let text = if loss.count == 1 {
-                Text::LostOne
+                t("레코드 1개를 잃었습니다", "1 record was lost")
             } else {
-                Text::LostMany
+                t("레코드 {0}개를 잃었습니다", "{0} records were lost")
             };
             (
                 lang.fill(text, &[&loss.count]),
@@ -144,8 +156,8 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
             leader: -1,
             ..
         } => (
-            lang.fill(Text::Offline, &[&name(topic, *partition)]),
-            lang.fill(Text::OfflineWhy, &[]),
+            lang.fill(shared::OFFLINE, &[&name(topic, *partition)]),
+            lang.fill(shared::OFFLINE_WHY, &[]),
         ),
         Event::Elected {
             topic,
@@ -160,7 +172,7 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
                 .iter()
                 .filter(|loss| *count > 1 || (&loss.topic, loss.partition) == (topic, *partition));
             let lost = lang.fill(
-                Text::RecordsLost,
+                t("잃은 레코드 {0}", "records lost: {0}"),
                 &[&losses.map(|loss| loss.count).sum::<usize>()],
             );
 
@@ -171,8 +183,20 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
                 is_simulated.then_some(lost),
             ];
             let sentence = match count {
-                1 => lang.fill(Text::Elected, &[leader, &name(topic, *partition)]),
-                _ => lang.fill(Text::ElectedMany, &[count]),
+                1 => lang.fill(
+                    t(
+                        "브로커 {0이} {1}의 리더가 되었습니다",
+                        "Broker {0} is now the leader of {1}",
+                    ),
+                    &[leader, &name(topic, *partition)],
+                ),
+                _ => lang.fill(
+                    t(
+                        "파티션 {0}개의 리더가 바뀌었습니다",
+                        "{0} partitions have new leaders",
+                    ),
+                    &[count],
+                ),
             };
             (
                 sentence,
@@ -188,16 +212,30 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
             wording(lang, headline).sentence.clone(),
             wording(lang, headline).detail.clone(),
         ),
-        Event::Controls(id) => (lang.fill(Text::Controls, &[id]), String::new()),
+        Event::Controls(id) => (
+            lang.fill(
+                t(
+                    "브로커 {0이} 액티브 컨트롤러가 되었습니다",
+                    "Broker {0} is now the active controller",
+                ),
+                &[id],
+            ),
+            String::new(),
+        ),
         Event::Unwell(id) => {
             let text = match broker(*id) {
-                broker if broker.is_paused => Text::Froze,
-                broker if broker.is_cut_off && broker.is_running => Text::WasCutOff,
-                _ => Text::Died,
+                broker if broker.is_paused => t("브로커 {0이} 멈췄습니다", "Broker {0} is paused"),
+                broker if broker.is_cut_off && broker.is_running => {
+                    t("브로커 {0}의 연결이 끊겼습니다", "Broker {0} is cut off")
+                }
+                _ => t("브로커 {0이} 중단되었습니다", "Broker {0} died"),
             };
             let led = partitions(view).find(|(_, partition)| partition.leader == *id);
             let led = led.map(|(topic, partition)| {
-                lang.fill(Text::NoWrites, &[&name(topic, partition.index)])
+                lang.fill(
+                    t("{0}에 쓸 수 없습니다", "{0} takes no writes"),
+                    &[&name(topic, partition.index)],
+                )
             });
             (lang.fill(text, &[id]), led.unwrap_or_default())
         }
@@ -210,8 +248,11 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
                 Some((partition.led()?.high_watermark - own.log_end_offset).max(0))
             });
             (
-                lang.fill(Text::IsBack, &[id]),
-                lang.fill(Text::ToCatchUp, &[&behind.sum::<i64>()]),
+                lang.fill(t("브로커 {0이} 돌아왔습니다", "Broker {0} is back"), &[id]),
+                lang.fill(
+                    t("따라잡을 레코드 {0}", "{0 record} to catch up"),
+                    &[&behind.sum::<i64>()],
+                ),
             )
         }
         Event::Isr {
@@ -222,9 +263,18 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
             to,
         } => {
             let text = match to > from {
-                true => Text::JoinedIsr,
-                false if broker(*id).is_fenced => Text::Fenced,
-                false => Text::LeftIsr,
+                true => t(
+                    "브로커 {0이} {1}의 ISR에 다시 들어왔습니다",
+                    "Broker {0} is back in the ISR of {1}",
+                ),
+                false if broker(*id).is_fenced => t(
+                    "컨트롤러가 브로커 {0을} 제외(fence)했습니다",
+                    "The controller fenced broker {0}",
+                ),
+                false => t(
+                    "브로커 {0이} {1}의 ISR에서 빠졌습니다",
+                    "Broker {0} left the ISR of {1}",
+                ),
             };
             (
                 lang.fill(text, &[id, &name(topic, *partition)]),
@@ -250,7 +300,10 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
                     idle_caption(lang, view, used)
                 }
                 _ => (
-                    lang.fill(Text::Rebalanced, &[&shorten(group, 24)]),
+                    lang.fill(
+                        t("{0이} 리밸런싱되었습니다", "{0} rebalanced"),
+                        &[&shorten(group, 24)],
+                    ),
                     shares.join(" · "),
                 ),
             }
@@ -278,7 +331,7 @@ fn idle_caption(lang: Lang, view: &View, used: Option<&str>) -> (String, String)
         .or(own_topics(view).find(is_used))
         .or(own_topics(view).next())
     else {
-        return (lang.fill(Text::NoTopic, &[]), String::new());
+        return (lang.fill(shared::NO_TOPIC, &[]), String::new());
     };
 
     let name = shorten(&topic.name, 24);
@@ -289,8 +342,8 @@ fn idle_caption(lang: Lang, view: &View, used: Option<&str>) -> (String, String)
     {
         let name = format!("{name} P{}", offline.index);
         return (
-            lang.fill(Text::Offline, &[&name]),
-            lang.fill(Text::OfflineWhy, &[]),
+            lang.fill(shared::OFFLINE, &[&name]),
+            lang.fill(shared::OFFLINE_WHY, &[]),
         );
     }
 
@@ -307,11 +360,19 @@ fn idle_caption(lang: Lang, view: &View, used: Option<&str>) -> (String, String)
         })
         .sum();
     let text = match written(topic) {
-        0 => Text::StillEmpty,
-        written if written == held => Text::Holds,
-        _ => Text::Keeps,
+        0 => t("{0은} 아직 비어 있습니다", "{0} is still empty"),
+        written if written == held => t("{0}에 레코드 {1}개를 썼습니다", "Wrote {1 record} to {0}"),
+        _ => t("{0}에 남은 레코드는 {1}개입니다", "{0} has {1 record} left"),
     };
-    let start = start.map(|start| lang.fill(Text::BeginsAt, &[&start]));
+    let start = start.map(|start| {
+        lang.fill(
+            t(
+                "로그는 오프셋 {0}부터 남아 있습니다",
+                "the log now starts at offset {0}",
+            ),
+            &[&start],
+        )
+    });
     (lang.fill(text, &[&name, &held]), start.unwrap_or_default())
 }
 
@@ -323,10 +384,18 @@ fn transaction_caption(lang: Lang, view: &View) -> Option<(String, String)> {
         .filter_map(|(_, partition)| partition.led())
         .find_map(|log| {
             let (sentence, numbers) = match log.fate(log.cells.last()?)? {
-                _ if log.last_stable_offset < log.high_watermark => (Text::WaitsAt, Text::IsOpen),
-                Fate::Open => (Text::WaitsAt, Text::IsOpen),
-                Fate::Committed => (Text::EndedInCommit, Text::ReadsUpTo),
-                Fate::Aborted => (Text::EndedInAbort, Text::ReadsUpTo),
+                _ if log.last_stable_offset < log.high_watermark => {
+                    (shared::WAITS_AT, shared::IS_OPEN)
+                }
+                Fate::Open => (shared::WAITS_AT, shared::IS_OPEN),
+                Fate::Committed => (
+                    t("트랜잭션이 커밋되었습니다", "The transaction was committed"),
+                    shared::READS_UP_TO,
+                ),
+                Fate::Aborted => (
+                    t("트랜잭션이 abort되었습니다", "The transaction was aborted"),
+                    shared::READS_UP_TO,
+                ),
             };
             Some((
                 lang.fill(sentence, &[&log.last_stable_offset]),
@@ -372,8 +441,20 @@ fn consumer_caption(lang: Lang, view: &View) -> Option<(String, String)> {
     // Offsets count records only where compaction has left no gap.
     (held == log.cells.len() as i64).then(|| {
         (
-            lang.fill(Text::WasRead, &[&first, &(at.next - first)]),
-            lang.fill(Text::StillHolds, &[&held]),
+            lang.fill(
+                t(
+                    "오프셋 {0}부터 레코드 {1}개를 읽었습니다",
+                    "Read {1 record} from offset {0} on",
+                ),
+                &[&first, &(at.next - first)],
+            ),
+            lang.fill(
+                t(
+                    "로그에는 {0}개가 그대로 있습니다",
+                    "the log still holds all {0}",
+                ),
+                &[&held],
+            ),
         )
     })
 }

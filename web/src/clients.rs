@@ -1,7 +1,7 @@
 //! The names of clients, which are the same in the picture, the caption and the list of programs.
 
 use crate::draw::shorten;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, t};
 use crate::playground::{ClientView, View};
 
 /// Tells whether the client produces records: it is a Streams instance, or its program's name
@@ -80,12 +80,12 @@ pub fn doing(lang: Lang, client: &ClientView) -> String {
         .map(|at| format!("P{}", at.partition))
         .collect();
     match (client.rate, &client.group) {
-        (Some(rate), _) => lang.fill(Text::PerSecond, &[&rate]),
+        (Some(rate), _) => lang.fill(t("초당 {0}개", "{0} a second"), &[&rate]),
         _ if !["kafka-console-consumer", "python-consumer"].contains(&&*client.program) => {
             lang.terminal(client.terminal)
         }
-        (_, None) => lang.fill(Text::WithoutGroup, &[]),
-        _ if partitions.is_empty() => lang.fill(Text::Idle, &[]),
+        (_, None) => lang.fill(t("그룹 없음", "no group"), &[]),
+        _ if partitions.is_empty() => lang.fill(t("맡은 파티션 없음", "idle"), &[]),
         _ => shorten(&partitions.join(" "), 13),
     }
 }

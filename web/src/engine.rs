@@ -278,7 +278,6 @@ impl Engine {
         }
 
         // A panic ends the engine at once, so the page gets each input before it is applied.
-        let input = input.recorded();
         let forks = session.now_us() < session.ends_us();
         let apply = |session: &mut Session, input: Input| {
             let next = Recorded {

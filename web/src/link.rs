@@ -4,7 +4,7 @@
 //! starts with [`SCHEMA`], eight bytes, little endian; a peer that was built from other types is
 //! recognised before anything is decoded.
 
-use ottla_base::feed::{self, FrameError};
+use ottla_node::feed::{self, FrameError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::playground::own_files::FileRequest;
@@ -128,32 +128,32 @@ pub enum Report {
 
 /// A hash of the sources that define the messages.
 pub const SCHEMA: u64 = feed::schema(&[
-    include_bytes!("../../core/playground/src/view.rs"),
-    include_bytes!("../../core/playground/src/lib.rs"),
-    include_bytes!("../../core/playground/src/nodes.rs"),
-    include_bytes!("../../core/playground/src/operation.rs"),
-    include_bytes!("../../core/playground/src/frames.rs"),
-    include_bytes!("../../core/playground/src/goal.rs"),
-    include_bytes!("../../core/playground/src/groups.rs"),
-    include_bytes!("../../core/playground/src/history.rs"),
-    include_bytes!("../../core/playground/src/inspect.rs"),
-    include_bytes!("../../core/playground/src/lesson.rs"),
-    include_bytes!("../../core/playground/src/moments.rs"),
-    include_bytes!("../../core/playground/src/recording.rs"),
-    include_bytes!("../../core/playground/src/session.rs"),
-    include_bytes!("../../core/playground/src/clients.rs"),
-    include_bytes!("../../core/playground/src/losses.rs"),
-    include_bytes!("../../core/playground/src/streams/view.rs"),
-    include_bytes!("../../core/playground/src/parts/board.rs"),
-    include_bytes!("../../core/playground/src/session/handover.rs"),
+    include_bytes!("../playground/src/view.rs"),
+    include_bytes!("../playground/src/lib.rs"),
+    include_bytes!("../playground/src/nodes.rs"),
+    include_bytes!("../playground/src/operation.rs"),
+    include_bytes!("../playground/src/frames.rs"),
+    include_bytes!("../playground/src/goal.rs"),
+    include_bytes!("../playground/src/groups.rs"),
+    include_bytes!("../playground/src/history.rs"),
+    include_bytes!("../playground/src/inspect.rs"),
+    include_bytes!("../playground/src/lesson.rs"),
+    include_bytes!("../playground/src/moments.rs"),
+    include_bytes!("../playground/src/recording.rs"),
+    include_bytes!("../playground/src/session.rs"),
+    include_bytes!("../playground/src/clients.rs"),
+    include_bytes!("../playground/src/losses.rs"),
+    include_bytes!("../playground/src/streams/view.rs"),
+    include_bytes!("../playground/src/parts/board.rs"),
+    include_bytes!("../playground/src/session/handover.rs"),
     include_bytes!("engine/handover.rs"),
-    include_bytes!("../../core/playground/src/annotations.rs"),
-    include_bytes!("../../core/playground/src/headline.rs"),
-    include_bytes!("../../core/playground/src/sketch.rs"),
-    include_bytes!("../../core/playground/src/verdicts.rs"),
-    include_bytes!("../../core/playground/src/python.rs"),
-    include_bytes!("../../core/playground/src/python/interpreters.rs"),
-    include_bytes!("../../core/playground/src/own_files.rs"),
+    include_bytes!("../playground/src/annotations.rs"),
+    include_bytes!("../playground/src/headline.rs"),
+    include_bytes!("../playground/src/sketch.rs"),
+    include_bytes!("../playground/src/verdicts.rs"),
+    include_bytes!("../playground/src/python.rs"),
+    include_bytes!("../playground/src/python/interpreters.rs"),
+    include_bytes!("../playground/src/own_files.rs"),
     include_bytes!("link.rs"),
 ]);
 

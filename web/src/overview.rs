@@ -5,7 +5,7 @@ use std::mem::take;
 
 use crate::caption::{Caption, own_topics, written};
 use crate::draw::shorten;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::playground::{GroupView, View};
 
 /// The topic and consumer group that the web view of a cluster shows first: the topic at the top of
@@ -108,18 +108,27 @@ fn lag(group: &GroupView) -> i64 {
 /// topics and groups.
 pub fn caption(lang: Lang, view: &View) -> Caption {
     let sentence = match groups(view).first() {
-        Some((id, lag @ 1..)) => lang.fill(Text::IsBehind, &[&shorten(id, 24), &thousands(*lag)]),
-        Some(_) => lang.fill(Text::NoneBehind, &[]),
-        None if own_topics(view).next().is_some() => lang.fill(Text::NoGroup, &[]),
-        None => lang.fill(Text::NoTopic, &[]),
+        Some((id, lag @ 1..)) => lang.fill(
+            t(
+                "{0이} 레코드 {1}개만큼 뒤처져 있습니다",
+                "{0} is {1 record} behind",
+            ),
+            &[&shorten(id, 24), &thousands(*lag)],
+        ),
+        Some(_) => lang.fill(t("뒤처진 그룹이 없습니다", "No group is behind"), &[]),
+        None if own_topics(view).next().is_some() => lang.fill(shared::NO_GROUP, &[]),
+        None => lang.fill(shared::NO_TOPIC, &[]),
     };
     let counts = lang.fill(
-        Text::ClusterCounts,
+        t("토픽 {0}개 · 그룹 {1}개", "{0 topic} · {1 group}"),
         &[&own_topics(view).count(), &view.groups.len()],
     );
     Caption {
         sentence,
-        numbers: format!("{} · {counts}", lang.text(Text::CrumbAttached)),
+        numbers: format!(
+            "{} · {counts}",
+            lang.pick("이 서버의 클러스터", "This server's cluster")
+        ),
     }
 }
 

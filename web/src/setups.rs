@@ -1,6 +1,6 @@
 //! The scenarios: lines that are typed into a world before the visitor sees it.
 
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, shared, t};
 use crate::playground::{NodeLayout, View};
 
 /// Returns the nodes for the scenario that has these lines. The controller is none of the brokers,
@@ -67,13 +67,13 @@ impl Setup {
     /// Returns the translatable title of this preset playground scenario.
     pub fn name(self) -> Text {
         match self {
-            Setup::Group => Text::SetupGroup,
-            Setup::Nothing => Text::SetupNothing,
-            Setup::Slow => Text::SetupSlow,
-            Setup::Down => Text::SetupDown,
-            Setup::More => Text::SetupMore,
-            Setup::Streams => Text::SetupStreams,
-            Setup::Acks => Text::SetupAcks,
+            Setup::Group => t("컨슈머 그룹", "Consumer group"),
+            Setup::Nothing => t("빈 클러스터", "Empty cluster"),
+            Setup::Slow => t("느린 팔로워", "Slow follower"),
+            Setup::Down => t("브로커 장애", "Broker down"),
+            Setup::More => t("브로커 다섯 대", "Five brokers"),
+            Setup::Streams => t("단어 세기", "Word count"),
+            Setup::Acks => t("acks=1 vs acks=all", "acks=1 vs acks=all"),
         }
     }
 
@@ -173,10 +173,34 @@ pub fn acks_story(view: &View) -> (Text, Text) {
     let (end, committed) =
         log("acks-all").map_or((0, 0), |log| (log.log_end_offset, log.high_watermark));
     match view.brokers.first() {
-        _ if committed > 0 && !view.losses.is_empty() => (Text::AcksEnd, Text::AcksEndWhy),
-        Some(leader) if !leader.is_running => (Text::AcksKilled, Text::AcksKilledWhy),
-        _ if end > 0 => (Text::AcksWritten, Text::AcksWrittenWhy),
-        _ => (Text::AcksBegin, Text::AcksBeginWhy),
+        _ if committed > 0 && !view.losses.is_empty() => (
+            shared::ACKS_END,
+            t(
+                "acks=all은 새 리더에 재전송해서 지켰습니다",
+                "acks=all retried, and the new leader has it",
+            ),
+        ),
+        Some(leader) if !leader.is_running => (
+            shared::ACKS_KILLED,
+            t(
+                "ack를 못 받은 프로듀서만 재전송합니다",
+                "only the producer without an ack retries",
+            ),
+        ),
+        _ if end > 0 => (
+            shared::ACKS_WRITTEN,
+            t(
+                "acks=1은 ack를 받고, acks=all은 기다립니다",
+                "acks=1 gets its ack, acks=all waits",
+            ),
+        ),
+        _ => (
+            shared::ACKS_BEGIN,
+            t(
+                "두 프로듀서가 \"paid\"를 보냅니다",
+                "two producers are about to send \"paid\"",
+            ),
+        ),
     }
 }
 

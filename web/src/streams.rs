@@ -2,7 +2,7 @@
 
 use crate::caption::Caption;
 use crate::draw::shorten;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, t};
 use crate::playground::{ApplicationView, CellView, SubtopologyView, TaskView, TopicView, View};
 
 /// The latest record to pass between two subtopologies through a topic, as shown in the Streams
@@ -103,7 +103,16 @@ pub fn crossing<'a>(view: &'a View, writer: &SubtopologyView, name: &str) -> Opt
 pub fn caption(lang: Lang, view: &View) -> Caption {
     let (sentence, numbers) = match view.applications.first() {
         Some(application) => application_caption(lang, view, application),
-        None => (lang.fill(Text::NoApplication, &[]), String::new()),
+        None => (
+            lang.fill(
+                t(
+                    "실행 중인 Streams 애플리케이션이 없습니다",
+                    "No Streams application is running",
+                ),
+                &[],
+            ),
+            String::new(),
+        ),
     };
     Caption { sentence, numbers }
 }
@@ -113,7 +122,13 @@ fn application_caption(lang: Lang, view: &View, it: &ApplicationView) -> (String
     let parts = || it.subtopologies.iter();
     let mut sources = parts().flat_map(|part| &part.sources);
     if let Some(name) = sources.find(|name| topic(view, name).is_none() && !is_between(it, name)) {
-        return (lang.fill(Text::TopicMissing, &[name]), String::new());
+        return (
+            lang.fill(
+                t("{0} 토픽을 기다립니다", "Waiting for the topic {0}"),
+                &[name],
+            ),
+            String::new(),
+        );
     }
 
     let tasks = parts().flat_map(|part| (0..task_count(view, part)).map(move |at| (part, at)));
@@ -123,7 +138,13 @@ fn application_caption(lang: Lang, view: &View, it: &ApplicationView) -> (String
         .collect();
     if !orphans.is_empty() {
         return (
-            lang.fill(Text::TasksWait, &[]),
+            lang.fill(
+                t(
+                    "태스크가 인스턴스를 기다립니다",
+                    "Tasks are waiting for an instance",
+                ),
+                &[],
+            ),
             shorten(&orphans.join(", "), 24),
         );
     }
@@ -139,12 +160,30 @@ fn application_caption(lang: Lang, view: &View, it: &ApplicationView) -> (String
 
     match keys.next() {
         Some((id, at, row)) => (
-            lang.fill(Text::AllGoTo, &[&shorten(&row.key, 16), &format!("P{at}")]),
-            lang.fill(Text::OneTaskHas, &[&format!("{id}_{at}")]),
+            lang.fill(
+                t(
+                    "\"{0}\" 레코드는 모두 {1로} 갑니다",
+                    "Every \"{0}\" goes to {1}",
+                ),
+                &[&shorten(&row.key, 16), &format!("P{at}")],
+            ),
+            lang.fill(
+                t(
+                    "그래서 태스크 {0이} 혼자 처리합니다",
+                    "so task {0} alone handles it",
+                ),
+                &[&format!("{id}_{at}")],
+            ),
         ),
         None => (
-            lang.fill(Text::ApplicationRuns, &[&shorten(&it.id, 28)]),
-            lang.fill(Text::TaskCounts, &[&tasks.count(), &it.instances.len()]),
+            lang.fill(
+                t("{0이} 실행 중입니다", "{0} is running"),
+                &[&shorten(&it.id, 28)],
+            ),
+            lang.fill(
+                t("태스크 {0}개 · 인스턴스 {1}개", "{0 task} · {1 instance}"),
+                &[&tasks.count(), &it.instances.len()],
+            ),
         ),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::caption::wording;
 use crate::draw::{Labels, shorten, text_width};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::playground::{Event, Moment, MomentKind, TimelineView};
 
 /// The shortest span of a timeline, in virtual µs, so that its first seconds do not rush by.
@@ -191,28 +191,32 @@ fn rank(moment: &Moment) -> u8 {
 /// Returns the short, translated label of an event on the timeline.
 fn name(lang: Lang, moment: &Moment) -> String {
     match &moment.event {
-        Some(Event::Lost(loss)) => lang.fill(Text::LostCount, &[&loss.count]),
-        Some(Event::Elected { leader: -1, .. }) => lang.fill(Text::NoLeader, &[]),
-        Some(Event::Elected { partition, .. }) => lang.fill(Text::MarkElected, &[partition]),
-        Some(Event::Unwell(id)) => lang.fill(Text::MarkUnwell, &[id]),
-        Some(Event::Healed(id)) => lang.fill(Text::MarkHealed, &[id]),
+        Some(Event::Lost(loss)) => lang.fill(shared::LOST_COUNT, &[&loss.count]),
+        Some(Event::Elected { leader: -1, .. }) => lang.fill(shared::NO_LEADER, &[]),
+        Some(Event::Elected { partition, .. }) => {
+            lang.fill(t("P{0} 리더 선출", "P{0}: new leader"), &[partition])
+        }
+        Some(Event::Unwell(id)) => lang.fill(t("브로커 {0} 장애", "broker {0} fails"), &[id]),
+        Some(Event::Healed(id)) => lang.fill(t("브로커 {0} 복귀", "broker {0} back"), &[id]),
         Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
         Some(Event::Rebalanced { .. }) => lang.pick("리밸런싱", "rebalance").to_owned(),
         Some(Event::Committed { .. }) => lang.pick("커밋", "commit").to_owned(),
         Some(Event::Notice(headline) | Event::Link(headline)) => {
             wording(lang, headline).mark.clone()
         }
-        None if moment.kind == MomentKind::Broken => lang.fill(Text::MarkBroken, &[]),
-        None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
-        None if moment.what.starts_with("sim add broker") => lang.fill(Text::MarkAdded, &[]),
+        None if moment.kind == MomentKind::Broken => lang.fill(t("규칙 위반", "rule broken"), &[]),
+        None if moment.what.contains("--create") => lang.fill(t("토픽 생성", "new topic"), &[]),
+        None if moment.what.starts_with("sim add broker") => {
+            lang.fill(t("브로커 추가", "new broker"), &[])
+        }
         None if moment.kind == MomentKind::Command => {
             crate::clients::translated(lang, &program(&moment.what))
         }
         None if moment.kind == MomentKind::Error => {
             let text = if moment.what.ends_with(KILLED) {
-                Text::MarkKilled
+                t("{0} 강제 종료", "{0} killed")
             } else {
-                Text::MarkFailed
+                t("{0} 실패", "{0} fails")
             };
             lang.fill(text, &[&program(&moment.what)])
         }

@@ -16,10 +16,45 @@ use crate::tools;
 /// Each row of a table may wait 15 minutes for a JVM to warm up.
 const BENCH_MAX: Duration = Duration::from_hours(5);
 
+pub const HELP: &str = "Benchmarks:
+  bench [--rounds N] [--records N]
+                        throughput, CPU and memory beside Apache Kafka, as a table for docs/measured.md;
+                        every bench measures OTTLA_BIN if that is set, and else a release build
+  bench --before BINARY adds a column for an earlier build of Ottla, and --ottla-only leaves Kafka out; both
+                        also go with --cluster, --instructions, --limit, --saturate, --tail and --latency
+  bench --sides SIDE... chooses the columns of those: ottla, none (Ottla without syncs), kafka, flush (Kafka
+                        with syncs), and for --saturate the limit with syncs
+  bench --streams [--only stores] [--rounds N] [--records N] [--ottla-only | --kafka-only]
+                        Streams in Java and in Rust
+  bench --client [--rounds N] [--records N]
+                        ottla-kafka beside librdkafka: records per CPU-second, and per second over 50 ms of delay
+  bench --connect | --sql | --lake | --tiered
+                        Connect beside Java's worker (alone: --worker, --connectors); SQL beside
+                        DuckDB and Flink; the lake beside Iceberg's sink in Java's worker
+  bench --cluster [--rounds N] [--only WORDS] [--override KEY=VALUE]
+                        keyed records on three nodes with up to 3,000 partitions, beside Apache Kafka
+  bench --capture       the WAL that a capture adds under pgbench
+  bench --disks         a hung disk, compaction, and a start among many segments, beside Apache Kafka
+  bench --first-record  from `ottla test` to a record consumed in a group, beside Apache Kafka
+  bench --last-records  `ottla tail` on a small and a large topic
+  bench --migrate       the last verification, and the CPU of `ottla migrate` beside Java's MirrorMaker
+  bench --instructions  the instructions and allocations for one replicated record, by stage
+  bench --limit [--rounds N] [--only 'one node'|'three replicas']
+                        the CPU of writes, reads and replication as multiples of their system calls, with a chart
+  bench --saturate [--rounds N] [--only WORDS]
+                        all that a broker can take of requests that were encoded beforehand
+  bench --tail [--rounds N]
+                        a steady producer's latency beside a flood, a reader of old data and a deletion
+  bench --latency [--rounds N] [--seconds N] [--rate N]
+                        the time to an acknowledgement of three replicas at 20,000 records/s, with a plot
+  bench --failover [--rounds N] [--only kills|restarts|hangs] [--ottla-only | --kafka-only]
+                        how long the producers of four clients wait when a node of three is killed, stopped
+                        or restarted, beside Apache Kafka (12 minutes)";
+
 /// The options of `bench/broker`.
 const BROKER_OPTIONS: &str = "--before --beside --client --cluster --failover --instructions \
-    --kafka-only --latency --limit --only --ottla-only --override --records --rounds --saturate \
-    --seconds --streams --tail";
+    --kafka-only --latency --limit --only --ottla-only --override --rate --records --rounds \
+    --saturate --seconds --sides --streams --tail";
 
 pub fn bench(arguments: &[&str]) -> Outcome {
     let Some((first, rest)) = arguments.split_first() else {
@@ -84,7 +119,7 @@ fn broker(arguments: &[&str]) -> Outcome {
         .find(|word| word.starts_with("--") && !is_known(word))
     {
         return Err(Failure::usage(format!(
-            "bench: no `{option}`; `cargo xtask --help` lists the benchmarks"
+            "bench: no `{option}`; `cargo xtask bench --help` lists the benchmarks"
         )));
     }
 

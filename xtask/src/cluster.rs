@@ -6,29 +6,18 @@ use std::process::Child;
 use std::time::Duration;
 
 use crate::repository;
-use crate::shell::{Failure, Outcome, command, run};
+use crate::shell::{Outcome, command, run};
 
 /// A cold release build on two cores.
 const BUILD_MAX: Duration = Duration::from_secs(40 * 60);
 const FORMAT_MAX: Duration = Duration::from_secs(60);
-const NODES_MAX: usize = 9;
 /// Where the brokers listen from, and the controllers.
 const BROKERS: usize = 9092;
 const CONTROLLERS: usize = 19092;
 const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 
 /// Builds the server if needed, formats new nodes, and runs all nodes until they are stopped.
-pub fn cluster(arguments: &[&str]) -> Outcome {
-    let count = arguments
-        .first()
-        .and_then(|count| count.parse().ok())
-        .unwrap_or(3_usize);
-    if !(1..=NODES_MAX).contains(&count) {
-        return Err(Failure::usage(format!(
-            "a cluster has 1 to {NODES_MAX} nodes"
-        )));
-    }
-
+pub fn cluster(count: usize) -> Outcome {
     println!("[1/3] the server (a first release build takes some minutes)");
     run(
         command("cargo build --release --package ottla-server".split(' ')),

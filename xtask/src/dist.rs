@@ -23,17 +23,13 @@ const ARM_EMULATOR: &str = "qemu-aarch64";
 const ARM_MAC: &str = "aarch64-apple-darwin";
 
 /// `cargo install` names the folder, and warns if no PATH has it.
-pub fn install(arguments: &[&str]) -> Outcome {
+pub fn install(folder: Option<&Path>) -> Outcome {
     let mut install = command("cargo install --locked --force --path".split(' '));
     install
         .arg(root().join("server"))
         .env("OTTLA_PAGE", Quality::Published.folder());
-    match arguments {
-        [] => {}
-        ["--root", folder] => {
-            install.arg("--root").arg(std::path::absolute(folder)?);
-        }
-        _ => return Err(Failure::usage("install: the only option is --root FOLDER")),
+    if let Some(folder) = folder {
+        install.arg("--root").arg(std::path::absolute(folder)?);
     }
 
     println!("[1/2] the pages");
@@ -42,32 +38,30 @@ pub fn install(arguments: &[&str]) -> Outcome {
     run(install, BUILD_MAX)
 }
 
+#[derive(clap::Args)]
+pub struct Options {
+    /// First runs three nodes under load, and optimises by their profile
+    #[arg(long)]
+    pgo: bool,
+    /// From Linux also aarch64-unknown-linux-gnu or aarch64-apple-darwin
+    #[arg(long, value_name = "TRIPLE")]
+    target: Option<String>,
+    /// Packs this binary as it is
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+}
+
 /// Packs a binary as an archive and as packages, and tries it. Unless one is named, it builds the
 /// pages and a binary that has them, which on Linux is static.
-pub fn dist(arguments: &[&str]) -> Outcome {
+pub fn dist(options: &Options) -> Outcome {
     let host = tools::host()?;
-    let mut triple = &*host;
-    let mut binary = None;
-    let mut has_pgo = false;
-    let mut rest = arguments.iter().copied();
-    while let Some(option) = rest.next() {
-        match option {
-            "--pgo" => has_pgo = true,
-            "--target" => triple = rest.next().unwrap_or_default(),
-            "--binary" => binary = Some(Path::new(rest.next().unwrap_or_default())),
-            _ => {
-                return Err(Failure::usage(
-                    "dist: the options are --pgo, --target TRIPLE and --binary FILE",
-                ));
-            }
-        }
-    }
-
+    let triple = options.target.as_deref().unwrap_or(&host);
+    let binary = options.binary.as_deref();
     if ![&*host, ARM_LINUX, ARM_MAC].contains(&triple) {
         return Err(Failure::usage(format!(
             "dist: --target is {host}, {ARM_LINUX} or {ARM_MAC}"
         )));
-    } else if has_pgo && (triple != host || binary.is_some()) {
+    } else if options.pgo && (triple != host || binary.is_some()) {
         return Err(Failure::usage(format!(
             "dist: --pgo builds and runs the program, so its target is {host}"
         )));
@@ -77,7 +71,7 @@ pub fn dist(arguments: &[&str]) -> Outcome {
     if binary.is_none() {
         let mut build = cargo_for(triple, &host)?;
         page::build_if_stale()?;
-        let profile = has_pgo.then(|| train(triple)).transpose()?;
+        let profile = options.pgo.then(|| train(triple)).transpose()?;
         aim(
             &mut build,
             triple,

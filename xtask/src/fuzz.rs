@@ -1,4 +1,4 @@
-//! libFuzzer over every entry of `ottla_tests::fuzz`, with the stable compiler: coverage is an
+//! libFuzzer over every entry of `ottla_fuzz_entries`, with the stable compiler: coverage is an
 //! option of LLVM's.
 
 use std::fs;
@@ -15,25 +15,12 @@ use crate::tools;
 const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=3 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing";
-const SECONDS: u64 = 30;
+pub const SECONDS: u64 = 30;
 const SECONDS_LONG: u64 = 600;
 const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// `cargo xtask fuzz [ENTRY]… [--seconds N]`
-pub fn fuzz(arguments: &[&str]) -> Outcome {
-    let mut entries = Vec::new();
-    let mut seconds = SECONDS;
-    let mut rest = arguments.iter();
-    while let Some(&argument) = rest.next() {
-        match argument {
-            "--seconds" => {
-                let number = rest.next().and_then(|number| number.parse().ok());
-                seconds = number.ok_or_else(|| Failure::usage("fuzz: --seconds wants a number"))?;
-            }
-            entry => entries.push(entry),
-        }
-    }
-
+pub fn fuzz(entries: &[String], seconds: u64) -> Outcome {
     let known = known_entries()?;
     if let Some(other) = entries
         .iter()
@@ -48,7 +35,7 @@ pub fn fuzz(arguments: &[&str]) -> Outcome {
     let program = build()?;
     let mut chosen = known
         .iter()
-        .filter(|name| entries.is_empty() || entries.contains(&name.as_str()));
+        .filter(|name| entries.is_empty() || entries.contains(name));
     chosen.try_for_each(|entry| play(&program, entry, seconds))
 }
 
@@ -73,40 +60,38 @@ pub fn phase(given: &Given) -> Outcome {
     })
 }
 
-/// The names in each `fuzz::ENTRIES`, read from the sources: xtask has no dependencies.
+/// The names in each `fuzz::ENTRIES`, read from the sources: xtask compiles none of them.
 fn known_entries() -> Outcome<Vec<String>> {
-    let parts = [
-        "connect",
-        "connect-api",
-        "connectors",
-        "import",
-        "lake",
-        "registry",
-        "schema",
-        "sql",
-        "sql-server",
+    let packages = [
+        "libs/connect-api",
+        "libs/formats",
+        "server/import",
+        "services/connect",
+        "services/connectors",
+        "services/lake",
+        "services/registry",
+        "services/sql",
+        "services/sql-server",
+        "web/console",
+        "web/parts",
     ];
-    let of_parts = parts.map(|part| format!("libs/{part}/src/fuzz.rs"));
+    let lists = packages.map(|package| format!("{package}/src/fuzz.rs"));
     let mut names = Vec::new();
-    let others = [
-        "tests/harness/fuzz/mod.rs",
-        "web/console/src/fuzz.rs",
-        "web/parts/src/fuzz.rs",
-    ];
 
-    for path in others.map(str::to_owned).into_iter().chain(of_parts) {
+    for path in ["tests/entries/src/lib.rs".to_owned()]
+        .into_iter()
+        .chain(lists)
+    {
         let source = fs::read_to_string(root().join(path))?;
         let list = source
             .split("const ENTRIES")
             .nth(1)
             .and_then(|rest| rest.split("];").next());
-        names.extend(
-            list.unwrap_or_default()
-                .split('"')
-                .skip(1)
-                .step_by(2)
-                .map(str::to_owned),
-        );
+        for line in list.unwrap_or_default().lines() {
+            if !line.contains("#[cfg") {
+                names.extend(line.split('"').skip(1).step_by(2).map(str::to_owned));
+            }
+        }
     }
     Ok(names)
 }
@@ -166,5 +151,6 @@ mod tests {
             "{entries:?}"
         );
         assert!(entries.iter().any(|name| name == "registry"), "{entries:?}");
+        assert!(entries.iter().all(|name| name != "native"), "{entries:?}");
     }
 }

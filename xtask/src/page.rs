@@ -70,7 +70,7 @@ impl Quality {
 
     /// Cargo with these words, for the packages of the pages.
     pub fn cargo(self, words: &str) -> Command {
-        // Its features of `ottla-schema` would make the other programs larger.
+        // Its features of `ottla-formats` would make the other programs larger.
         let formats = if self == Self::Published {
             ""
         } else {
@@ -169,32 +169,40 @@ impl Document {
     }
 }
 
-/// `cargo xtask page [--tested] [playground|console|manual]`, or `page --python FOLDER`
-pub fn page(arguments: &[&str]) -> Outcome {
-    if let ["--python", folder] = arguments {
-        return copy_python(Path::new(folder));
+#[derive(clap::Args)]
+pub struct Options {
+    /// Builds only this
+    #[arg(value_parser = ["playground", CONSOLE, "manual"])]
+    page: Option<String>,
+    /// Builds unoptimised and in a fraction of the time, into target/dist-tested
+    #[arg(long)]
+    tested: bool,
+    /// Only adds Pyodide, kafka-python and the editor to a playground, as Trunk asks
+    #[arg(long, value_name = "FOLDER", exclusive = true)]
+    python: Option<PathBuf>,
+}
+
+pub fn page(options: &Options) -> Outcome {
+    if let Some(folder) = &options.python {
+        return copy_python(folder);
     }
 
-    let mut quality = Quality::Published;
-    let mut documents = &Document::ALL[..];
-    for argument in arguments {
-        match *argument {
-            "--tested" => quality = Quality::Tested,
-            "playground" => documents = &[Document::Playground],
-            CONSOLE => documents = &[Document::Console],
-            "manual" => documents = &[],
-            other => {
-                return Err(Failure::usage(format!(
-                    "page: no `{other}`; try `cargo xtask --help`"
-                )));
-            }
-        }
-    }
+    let quality = if options.tested {
+        Quality::Tested
+    } else {
+        Quality::Published
+    };
+    let documents: &[Document] = match options.page.as_deref() {
+        None => &Document::ALL,
+        Some("playground") => &[Document::Playground],
+        Some(CONSOLE) => &[Document::Console],
+        Some(_) => &[],
+    };
 
     for document in documents {
         build_document(quality, *document)?;
     }
-    if documents.is_empty() || arguments.is_empty() {
+    if documents.is_empty() || options.page.is_none() && !options.tested {
         build_manual(quality)?;
     }
     if quality == Quality::Published {
@@ -436,6 +444,7 @@ pub fn is_stale() -> bool {
         "web",
         "core",
         "libs",
+        "services",
         "www",
         "Trunk.toml",
         "Cargo.toml",

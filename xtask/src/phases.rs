@@ -419,12 +419,13 @@ pub const DEEP: &[Phase] = &[
     Phase {
         name: "kill9",
         budget_s: 120,
-        about: "kill -9 in the middle of a mixed load; full disks and directories that fail, alone and among three nodes; thousands of hostile clients",
+        about: "kill -9 in the middle of a mixed load; full disks and directories that fail, alone and among three nodes; an outage beside Apache Kafka; thousands of hostile clients",
         advice: "run `cargo test --test broker NAME -- --include-ignored --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
         needs: &[JAVA, UTIL_LINUX],
         run: |given| {
             tools::kafka()?;
-            suites(&["broker::kill9", "broker::disks", "broker::hostile"]).run_live(given)
+            suites(&["broker::kill9", "broker::disks", "broker::hostile"]).run_live(given)?;
+            crate::parts::operations::outages_deep(given)
         },
     },
     Phase {
@@ -555,7 +556,7 @@ pub const DEEP: &[Phase] = &[
         name: "cargo-release",
         budget_s: 900,
         about: "`cargo build --release` gives a binary without the planted bugs",
-        advice: "`cargo tree --edges features,no-dev --invert ottla-base` says what turns `mutations` on",
+        advice: "`cargo tree --edges features,no-dev --invert ottla-planted` says what turns `mutations` on",
         needs: &[],
         run: usual::cargo_release,
     },

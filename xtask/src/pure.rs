@@ -55,10 +55,10 @@ pub fn phase(given: &Given) -> Outcome {
         .try_for_each(|name| probe(name, given.limit))
 }
 
-/// No dependency of `core`, on any target, is among the banned.
+/// The playground's engine depends on all of `core`. No dependency of it, on any target, is banned.
 fn dependencies() -> Outcome {
     let tree = quiet(command(
-        "cargo tree --package ottla-core --edges normal --target all --prefix none --format {p}"
+        "cargo tree --package ottla-playground --edges normal --target all --prefix none --format {p}"
             .split(' '),
     ))?;
     let names = tree.lines().filter_map(|line| line.split(' ').next());
@@ -69,8 +69,8 @@ fn dependencies() -> Outcome {
         Ok(())
     } else {
         Err(
-            Failure::new(format!("ottla-core depends on {}", found.join(", ")))
-                .advise("`cargo tree --package ottla-core --invert NAME` says through what"),
+            Failure::new(format!("ottla-playground depends on {}", found.join(", ")))
+                .advise("`cargo tree --package ottla-playground --invert NAME` says through what"),
         )
     }
 }

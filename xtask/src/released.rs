@@ -10,9 +10,9 @@ use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, run};
 use crate::{suites, tools};
 
-/// The oldest release, from which the tests upgrade clusters.
+/// The first release with services, whose topics, stores and tables must still open.
 pub const OLDEST_RELEASE: &str = "c7873ddf";
-/// The release whose captures installed triggers. The soak begins with it too.
+/// The release whose captures installed triggers.
 pub const RELEASE_0_1_1: &str = "aeaa4351";
 /// Release 0.1.2.
 pub const LAST_RELEASE: &str = "39d1116f";

@@ -33,7 +33,16 @@ const STREAMS_SEEDS_AT_ONCE: u64 = 4;
 /// Seeds whose hashes are compared with those of WebAssembly.
 const SEEDS_COMPARED: &str = "4";
 
-/// `cargo xtask sim`: what it takes is told by `cargo xtask --help`.
+pub const HELP: &str = "\
+Usage: cargo xtask sim [KIND] [--seeds N] [--from S] [--seed S] [--seconds N] [--steps N] [--without BITS]
+
+  KIND         --world, --log, --quorum, --cluster, --groups, --zookeeper, --transactions, --shares,
+               --appends, --growth, --tiering or --playground
+  --mutations  plants bugs, each of which must be caught
+  --fixed      plays what every test run plays
+  --hashes     prints what each seed did";
+
+/// `cargo xtask sim`
 pub fn sim(arguments: &[&str]) -> Outcome {
     start(FAST, arguments, SIM_MAX)
 }

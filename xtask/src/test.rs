@@ -1,6 +1,6 @@
 //! `cargo xtask test`: chooses the phases, provides for them, and runs them.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use crate::phase::{self, Depth, Given, Phase, Run};
 use crate::phases::{COMPILING, UNIT, WITHIN_UNIT};
@@ -8,50 +8,66 @@ use crate::selection::{self, Form, Selection};
 use crate::shell::{Failure, Outcome};
 use crate::{suites, system};
 
-/// `cargo xtask test [--full | --long] [--seed N] …`, as `cargo xtask --help` has it.
-pub fn test(arguments: &[&str]) -> Outcome {
-    let mut selection = Selection::default();
+#[derive(clap::Args)]
+pub struct Options {
+    /// Runs only this phase
+    #[arg(long, value_name = "PHASE")]
+    only: Vec<String>,
+    /// Leaves this phase out
+    #[arg(long, value_name = "PHASE")]
+    except: Vec<String>,
+    /// Begins with this phase
+    #[arg(long, value_name = "PHASE")]
+    from: Option<String>,
+    /// Lists the phases
+    #[arg(long)]
+    list: bool,
+    /// Fails a phase whose programs cannot be installed
+    #[arg(long)]
+    no_skip: bool,
+    /// Makes the run deep, with live peers and random seeds: up to 15 minutes for each phase
+    #[arg(long)]
+    full: bool,
+    /// Makes it deep by counts instead of the clock, which takes a day
+    #[arg(long)]
+    long: bool,
+    /// The first seed of a deep run
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+    /// Records Apache Kafka's responses again
+    #[arg(long)]
+    record: bool,
+}
+
+pub fn test(options: Options) -> Outcome {
+    if options.list {
+        list("every run", selection::gate());
+        list("with --full", selection::deep());
+        return Ok(());
+    }
+
+    let mut selection = Selection {
+        only: options.only.iter().map(String::as_str).collect(),
+        from: options.from.as_deref(),
+        is_full: false,
+    };
     let mut except = Vec::new();
-    let mut may_skip = true;
-    let mut given = Given {
+    for name in &options.except {
+        except.extend(selection::named(name)?);
+    }
+    let clock_s = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
+    let given = Given {
         limit: Duration::ZERO,
         started: Instant::now(),
-        depth: Depth::Default,
-        record: false,
-        seed: SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_secs()),
+        depth: match (options.long, options.full) {
+            (true, _) => Depth::Long,
+            (false, true) => Depth::Full,
+            (false, false) => Depth::Default,
+        },
+        record: options.record,
+        seed: options.seed.unwrap_or(clock_s),
         follows_unit: false,
     };
-
-    let mut rest = arguments.iter().copied();
-    while let Some(argument) = rest.next() {
-        let mut value = || {
-            rest.next()
-                .ok_or_else(|| Failure::usage(format!("test: {argument} needs a value")))
-        };
-        match argument {
-            "--full" if given.depth == Depth::Long => {}
-            "--full" => given.depth = Depth::Full,
-            "--long" => given.depth = Depth::Long,
-            "--no-skip" => may_skip = false,
-            "--record" => given.record = true,
-            "--only" => selection.only.push(value()?),
-            "--except" => except.extend(selection::named(value()?)?),
-            "--from" => selection.from = Some(value()?),
-            "--seed" => {
-                given.seed = value()?
-                    .parse()
-                    .map_err(|_| Failure::usage("test: --seed needs a number"))?;
-            }
-            "--list" => {
-                list("every run", selection::gate());
-                list("with --full", selection::deep());
-                return Ok(());
-            }
-            other => return Err(Failure::usage(format!("test: no option `{other}`"))),
-        }
-    }
 
     if given.record {
         selection.only.push("recorded");
@@ -63,7 +79,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
             given.seed
         );
     }
-    run(selection.forms()?, &except, given, may_skip)
+    run(selection.forms()?, &except, given, !options.no_skip)
 }
 
 fn list(title: &str, forms: impl Iterator<Item = Form>) {

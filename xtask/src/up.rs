@@ -65,15 +65,29 @@ struct Up {
     progress: Progress,
 }
 
+#[derive(clap::Args)]
+pub struct Options {
+    /// Optimises it for loads, which takes longer to build
+    #[arg(long)]
+    release: bool,
+    /// The options of `ottla up`, such as --override KEY=VALUE
+    #[arg(allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
 /// Builds the node and runs it until it is stopped.
-pub fn up(arguments: &[&str]) -> Outcome {
+pub fn up(options: &Options) -> Outcome {
     let started = Instant::now();
-    let (release, arguments): (Vec<&str>, Vec<&str>) =
-        arguments.iter().partition(|word| **word == "--release");
-    let profile = if release.is_empty() {
-        "quick"
-    } else {
+    // After the first option of `ottla up`, all words are forwarded.
+    let (late, arguments): (Vec<&str>, Vec<&str>) = options
+        .arguments
+        .iter()
+        .map(String::as_str)
+        .partition(|word| *word == "--release");
+    let profile = if options.release || !late.is_empty() {
         "release"
+    } else {
+        "quick"
     };
     let steps = STEPS.len() + 1;
     println!("Ottla is built in {steps} steps, which take some minutes the first time.\n");

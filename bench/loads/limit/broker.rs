@@ -3,19 +3,19 @@
 use std::io::{IoSlice, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use bytes::{BufMut as _, Bytes};
-use ottla_log::record::BatchHeader;
 use ottla_protocol::messages::{FetchRequest, ProduceRequest};
 use ottla_protocol::{ApiKey, Records};
+use ottla_record::BatchHeader;
 use rustix::net::SendFlags;
 
 use crate::common::{FETCH_VERSION, Outcome, PRODUCE_VERSION, Settings, decoded, read_frame};
 use crate::log::Log;
+use crate::syncs::Syncer;
 
-const PARTITIONS: usize = 4;
 const REQUEST_HEADER_BYTES: usize = 10;
 /// A Produce response's length, a correlation id, no topics and no throttle.
 const PRODUCE_RESPONSE: [u8; 16] = (12_u128 << 96).to_be_bytes();
@@ -35,43 +35,67 @@ struct Bound {
     position: u64,
 }
 
+/// A Produce response, which is sent when this is dropped. All are alike, and so need no order.
+struct Response(Arc<TcpStream>);
+
+impl Drop for Response {
+    fn drop(&mut self) {
+        _ = (&*self.0).write_all(&PRODUCE_RESPONSE);
+    }
+}
+
 pub fn serve(settings: &Settings) -> Outcome<()> {
     let mut partitions = Vec::new();
-    for index in 0..PARTITIONS {
+    for index in 0..settings.number("batches") {
         let log = Log::create(&format!("{}/{index}", settings.text("folder")))?;
         let bounds = vec![Bound::default()];
         partitions.push(Mutex::new(Partition { log, bounds }));
     }
 
+    let journal = crate::journal(settings)?;
     let listener = TcpListener::bind(format!("127.0.0.1:{}", settings.text("port")))?;
     thread::scope(|scope| {
         for socket in listener.incoming() {
-            scope.spawn(|| serve_client(&socket?, &partitions));
+            scope.spawn(|| serve_client(&Arc::new(socket?), &partitions, journal.as_ref()));
         }
     });
     Ok(())
 }
 
-fn serve_client(mut socket: &TcpStream, partitions: &[Mutex<Partition>]) -> Outcome<()> {
+fn serve_client(
+    socket: &Arc<TcpStream>,
+    partitions: &[Mutex<Partition>],
+    journal: Option<&Syncer>,
+) -> Outcome<()> {
     crate::tune(socket)?;
     let mut buffer = Bytes::new();
     loop {
-        let frame = read_frame(&mut socket, &mut buffer)?;
+        let frame = read_frame(&mut &**socket, &mut buffer)?;
         if frame.starts_with(&ApiKey::Produce.key().to_be_bytes()) {
-            produce(&frame, partitions)?;
-            socket.write_all(&PRODUCE_RESPONSE)?;
+            let response = Arc::new(Response(Arc::clone(socket)));
+            produce(&frame, partitions, journal, &response)?;
         } else {
             fetch(&frame, partitions, socket)?;
         }
     }
 }
 
-fn produce(frame: &Bytes, partitions: &[Mutex<Partition>]) -> Outcome<()> {
+fn produce(
+    frame: &Bytes,
+    partitions: &[Mutex<Partition>],
+    journal: Option<&Syncer>,
+    response: &Arc<Response>,
+) -> Outcome<()> {
     let request: ProduceRequest = decoded(frame, REQUEST_HEADER_BYTES, PRODUCE_VERSION)?;
     for part in &request.topic_data[0].partition_data {
         if let Records::Bytes(batch) = &part.records {
             let mut partition = partitions[part.index as usize].lock().expect("no panic");
             partition.append(batch)?;
+            if let Some(journal) = journal {
+                partition
+                    .log
+                    .sync(journal, batch, Box::new(Arc::clone(response)));
+            }
         }
     }
     Ok(())

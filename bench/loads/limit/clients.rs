@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes};
-use ottla_log::record::BATCH_HEADER_SIZE;
+use ottla_record::BATCH_HEADER_SIZE;
 
 use crate::common::{Outcome, Settings, read_frame};
 use crate::replica::{Role, frame};

@@ -8,7 +8,10 @@ use std::os::fd::AsRawFd as _;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
+
 use crate::common::Outcome;
+use crate::syncs::{JOURNALED_BYTES_MAX, Syncer, Waiter};
 
 const STEP_BYTES: u64 = 1 << 20;
 const STEPS_IN_FLIGHT_MAX: usize = 4;
@@ -21,6 +24,7 @@ static WRITEBACK: LazyLock<SyncSender<Step>> = LazyLock::new(start_writeback);
 pub struct Log {
     pub file: Arc<File>,
     pub size: u64,
+    syncer: Option<Syncer>,
 }
 
 struct Step {
@@ -31,7 +35,22 @@ struct Step {
 impl Log {
     pub fn create(path: &str) -> Outcome<Self> {
         let file = Arc::new(File::create_new(path)?);
-        Ok(Self { file, size: 0 })
+        Ok(Self {
+            file,
+            size: 0,
+            syncer: None,
+        })
+    }
+
+    /// Makes the last `batch` durable, and then drops `waiter`.
+    pub fn sync(&mut self, journal: &Syncer, batch: &[u8], waiter: Waiter) {
+        if batch.len() <= JOURNALED_BYTES_MAX {
+            return journal.sync(Bytes::copy_from_slice(batch), waiter);
+        }
+        let syncer = self
+            .syncer
+            .get_or_insert_with(|| Syncer::of(Arc::clone(&self.file)));
+        syncer.sync(Bytes::new(), waiter);
     }
 
     pub fn append(&mut self, parts: &[IoSlice<'_>]) -> Outcome<()> {

@@ -14,10 +14,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
 use tokio::task::{LocalSet, spawn_local};
 
 use crate::common::{Outcome, Settings};
 use crate::log::Log;
+use crate::syncs::Syncer;
 
 pub const ENVELOPE_BYTES: usize = 100;
 const READ_BYTES: usize = 256 << 10;
@@ -40,6 +42,9 @@ struct Node {
     /// The batches that a follower still lacks, and the count of those before them.
     unreplicated: VecDeque<Produced>,
     replicated: usize,
+    journal: Option<Syncer>,
+    /// The count of led batches that are on this node's disk.
+    synced: usize,
 }
 
 struct Follower {
@@ -68,6 +73,7 @@ pub fn serve(settings: &Settings) -> Outcome<()> {
     let own_port = settings.number("port") as u16;
     let node = Rc::new(RefCell::new(Node {
         prefix: format!("{}/{own_port}-", settings.text("folder")),
+        journal: crate::journal(settings)?,
         ..Node::default()
     }));
 
@@ -111,9 +117,13 @@ async fn follow(node: Shared, leader_port: u16) -> Outcome<()> {
     loop {
         writer.write_all(&fetch).await?;
         let mut batches = frames.next().await?;
+        let mut syncs = Vec::new();
         while !batches.is_empty() {
             let length = (&batches[..]).get_u32() as usize;
-            node.borrow_mut().append(&batches.split_to(length))?;
+            syncs.extend(node.borrow_mut().append(&batches.split_to(length))?);
+        }
+        for sync in syncs {
+            _ = sync.await;
         }
     }
 }
@@ -125,7 +135,16 @@ async fn serve_connection(node: Shared, mut socket: TcpStream) -> Outcome<()> {
         let producer = Rc::new(writer);
         loop {
             let batch = frames.next().await?;
-            node.borrow_mut().lead(batch, &producer)?;
+            let Some(sync) = node.borrow_mut().lead(batch, &producer)? else {
+                node.borrow_mut().synced += 1;
+                continue;
+            };
+            let node = Rc::clone(&node);
+            spawn_local(async move {
+                _ = sync.await;
+                node.borrow_mut().synced += 1;
+                node.borrow_mut().release()
+            });
         }
     }
 
@@ -145,7 +164,8 @@ async fn serve_connection(node: Shared, mut socket: TcpStream) -> Outcome<()> {
     loop {
         frames.next().await?;
         if let Some(follower) = follower {
-            node.borrow_mut().acknowledge(follower, sent.len())?;
+            node.borrow_mut().followers[follower].copied += sent.len();
+            node.borrow_mut().release()?;
         }
         sent.clear();
         if waiting.recv_many(&mut sent, usize::MAX).await == 0 {
@@ -182,31 +202,44 @@ impl Frames {
 }
 
 impl Node {
-    fn append(&mut self, batch: &[u8]) -> Outcome<()> {
+    /// Returns the end of the batch's sync, if the node syncs.
+    fn append(&mut self, batch: &[u8]) -> Outcome<Option<oneshot::Receiver<()>>> {
         let partition = (&batch[4..]).get_u16();
         if !self.logs.contains_key(&partition) {
             let log = Log::create(&format!("{}{partition}", self.prefix))?;
             self.logs.insert(partition, log);
         }
         let log = self.logs.get_mut(&partition).ok_or("no log")?;
-        log.append(&[IoSlice::new(batch)])
+        log.append(&[IoSlice::new(batch)])?;
+        Ok(self.journal.as_ref().map(|journal| {
+            let (waiter, synced) = oneshot::channel();
+            log.sync(journal, batch, Box::new(waiter));
+            synced
+        }))
     }
 
     /// Appends a produced batch, and offers it to the followers.
-    fn lead(&mut self, batch: Bytes, producer: &Rc<OwnedWriteHalf>) -> Outcome<()> {
-        self.append(&batch)?;
+    fn lead(
+        &mut self,
+        batch: Bytes,
+        producer: &Rc<OwnedWriteHalf>,
+    ) -> Outcome<Option<oneshot::Receiver<()>>> {
+        let sync = self.append(&batch)?;
         for follower in &self.followers {
             follower.batches.send(batch.clone())?;
         }
         let producer = Rc::clone(producer);
         self.unreplicated.push_back(Produced { batch, producer });
-        Ok(())
+        Ok(sync)
     }
 
-    /// Notes that a follower has `count` more batches, and releases those that both have.
-    fn acknowledge(&mut self, follower: usize, count: usize) -> Outcome<()> {
-        self.followers[follower].copied += count;
-        let copied = self.followers.iter().map(|it| it.copied).min().unwrap_or(0);
+    /// Releases the batches that this node has synced, and that both followers have.
+    fn release(&mut self) -> Outcome<()> {
+        let copied = self
+            .followers
+            .iter()
+            .map(|it| it.copied)
+            .fold(self.synced, usize::min);
 
         for Produced { batch, producer } in self.unreplicated.drain(..copied - self.replicated) {
             producer.try_write(&frame(&[]))?;

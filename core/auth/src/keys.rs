@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use ottla_base::tree::BTreeMap;
 
-use crate::properties::parse_properties;
+use ottla_text::properties::parse_properties;
 
 /// A map of configuration keys to their values. Each value remembers where it was set, for error
 /// messages.

@@ -1,22 +1,20 @@
-//! The client's side of SASL logins, and the properties that configure them.
+//! The client's side of SASL logins, and the keys that configure them.
 //!
 //! Nothing here reads a file or a socket. TLS and signatures are in `ottla_link`; the server's half
 //! of SASL is in `ottla_node::security`.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 pub mod jaas;
 mod keys;
 pub mod login;
 mod mechanism;
 pub mod oauth;
-pub mod properties;
 pub mod scram;
 pub mod secrets;
 mod security_protocol;
-pub mod spelling;
 pub mod subnet;
-pub mod text;
 mod user;
 
 pub use self::keys::Keys;

@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
-use ottla_base::json::{Json, quoted};
 use ottla_base::time::Timestamp;
+use serde_json::{Value, json};
 
 use super::jaas::Module;
 
@@ -28,7 +28,7 @@ pub trait Signers: Debug + Send + Sync {
 /// Builds an unsigned JWT for OAUTHBEARER from a JAAS login module's `unsecuredLogin…` options.
 /// Returns `None` if they define no string claim.
 pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
-    let claim = |(name, value)| format!("{}:{},", quoted(name), quoted(value));
+    let claim = |(name, value)| format!("{}:{},", json!(name), json!(value));
     let claims: String = module
         .prefixed("unsecuredLoginStringClaim_")
         .map(claim)
@@ -57,8 +57,8 @@ pub fn expiry(token: &str) -> Option<Timestamp> {
 
 /// Returns the user that a token names, without verifying the token.
 pub fn subject(token: &str) -> Option<String> {
-    json(token.split('.').nth(1)?)?
-        .text("sub")
+    json(token.split('.').nth(1)?)?["sub"]
+        .as_str()
         .map(str::to_owned)
 }
 
@@ -68,14 +68,11 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Decodes a token's header or payload into JSON.
-pub fn json(part: &str) -> Option<Json> {
-    Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
+pub fn json(part: &str) -> Option<Value> {
+    serde_json::from_slice::<Value>(&decode(part)?).ok()
 }
 
 /// Returns a JWT time claim, such as `exp`, converted from seconds to ms.
-pub fn time(claims: &Json, name: &str) -> Option<Timestamp> {
-    let Json::Word(seconds) = claims.get(name)? else {
-        return None;
-    };
-    Some((seconds.parse::<f64>().ok()? * 1_000.0) as Timestamp)
+pub fn time(claims: &Value, name: &str) -> Option<Timestamp> {
+    Some((claims[name].as_f64()? * 1_000.0) as Timestamp)
 }

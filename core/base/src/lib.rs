@@ -1,15 +1,13 @@
-//! The vocabulary that every part of Ottla shares: ids, time, randomness, maps and traces.
+//! The vocabulary that all crates of Ottla share: ids, time, randomness and maps.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 pub mod backoff;
-pub mod feed;
 pub mod ids;
-pub mod json;
-pub mod planted;
+pub mod registry_error;
 pub mod rng;
 pub mod small_map;
 pub mod time;
 pub mod time_pattern;
-pub mod trace;
 pub mod tree;

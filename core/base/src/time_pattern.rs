@@ -1,13 +1,13 @@
 //! Java's patterns for dates and times: reading a pattern, and writing a time by it.
 //!
-//! Kafka's tools need no more. `ottla-schema` adds the database of zones and the parsing of times.
+//! Kafka's tools need no more. `ottla-formats` adds the database of zones and the parsing of times.
 
 mod writer;
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-pub use self::writer::{Writer, offset_text};
+pub use self::writer::{Writer, format_utc, offset_text};
 
 /// How deep optional sections may be nested.
 const OPTIONAL_DEPTH_MAX: usize = 16;

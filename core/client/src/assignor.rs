@@ -1,11 +1,9 @@
 //! Partition assignors, run by the leader of a classic group.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
-
-/// A topic's partition.
-pub type TopicPartition = (Str, i32);
 
 /// A group member's subscribed topics and owned partitions, from which the group leader computes
 /// the assignment.
@@ -58,7 +56,7 @@ impl Assignor {
     }
 
     /// Tells whether members keep their partitions during a rebalance.
-    pub fn is_cooperative(self) -> bool {
+    pub(crate) fn is_cooperative(self) -> bool {
         self == Self::CooperativeSticky
     }
 
@@ -109,7 +107,10 @@ fn range(
             let first = each * place + place.min(extra);
             let share = each + i32::from(place < extra);
             if let Some(mine) = assignment.get_mut(id) {
-                mine.extend((first..first + share).map(|partition| (topic.clone(), partition)));
+                mine.extend(
+                    (first..first + share)
+                        .map(|partition| TopicPartition::new(topic.clone(), partition)),
+                );
             }
         }
     }
@@ -138,7 +139,10 @@ fn round_robin(
                     .is_some_and(|member| member.topics.contains(topic))
                 {
                     if let Some(mine) = assignment.get_mut(id) {
-                        mine.push((topic.clone(), partition));
+                        mine.push(TopicPartition {
+                            topic: topic.clone(),
+                            partition,
+                        });
                     }
                     break;
                 }
@@ -157,11 +161,13 @@ fn sticky(
 ) {
     let mut free: BTreeSet<TopicPartition> = partitions
         .iter()
-        .flat_map(|(topic, count)| (0..*count).map(|partition| (topic.clone(), partition)))
+        .flat_map(|(topic, count)| {
+            (0..*count).map(|partition| TopicPartition::new(topic.clone(), partition))
+        })
         .into_set();
     for (id, member) in members {
         for owned in &member.owned {
-            if member.topics.contains(&owned.0)
+            if member.topics.contains(&owned.topic)
                 && free.remove(owned)
                 && let Some(mine) = assignment.get_mut(id)
             {
@@ -173,7 +179,7 @@ fn sticky(
     for partition in free {
         let least = members
             .iter()
-            .filter(|(_, member)| member.topics.contains(&partition.0))
+            .filter(|(_, member)| member.topics.contains(&partition.topic))
             .map(|(id, _)| id)
             .min_by_key(|id| (assignment.get(*id).map_or(0, Vec::len), (*id).clone()));
         if let Some(mine) = least.and_then(|id| assignment.get_mut(id)) {
@@ -200,7 +206,7 @@ fn find_balancing_move(
     assignment: &Assignment,
 ) -> Option<(Str, Str, usize)> {
     for (from, mine) in assignment {
-        for (at, (topic, _)) in mine.iter().enumerate().rev() {
+        for (at, TopicPartition { topic, .. }) in mine.iter().enumerate().rev() {
             let poorer = assignment.iter().filter(|(id, theirs)| {
                 theirs.len() + 1 < mine.len()
                     && members

@@ -14,11 +14,12 @@ mod truncation;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::{BatchHeader, Compressors, Record};
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_record::{BatchHeader, Compressors, Record};
 
 pub use self::assignment::Offset;
 use self::buffer::Buffer;
@@ -29,7 +30,6 @@ pub use self::gaps::{Gap, GapCause};
 pub use self::open_batch::OpenBatch;
 pub use self::rebalance::Rebalance;
 use self::rebalance::Rebalances;
-use super::assignor::TopicPartition;
 use super::membership::{GroupProtocol, Membership, MembershipConfig, MembershipEvent};
 use super::session::{Session, SessionConfig, Topics};
 use crate::network::{LinkEvent, Reply, RequestId};
@@ -149,8 +149,7 @@ impl ConsumerRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            log_append_time: header.timestamp_type()
-                == ottla_log::record::TimestampType::LogAppendTime,
+            log_append_time: header.timestamp_type() == ottla_record::TimestampType::LogAppendTime,
             key: record.key,
             value: record.value,
             headers: headers.collect(),
@@ -403,7 +402,7 @@ impl Consumer {
         );
         let mut topics: Vec<Str> = partitions
             .iter()
-            .map(|((topic, _), _)| topic.clone())
+            .map(|(TopicPartition { topic, .. }, _)| topic.clone())
             .collect();
         topics.sort_unstable();
         topics.dedup();
@@ -707,7 +706,10 @@ impl Consumer {
         let look_up = self.reset_timestamp();
         let mut assigned = Vec::new();
         for (name, topic) in &self.session.cluster().topics {
-            let partitions = topic.partitions.keys().map(|index| (name.clone(), *index));
+            let partitions = topic
+                .partitions
+                .keys()
+                .map(|index| TopicPartition::new(name.clone(), *index));
             assigned.extend(partitions.filter(|partition| !self.positions.contains_key(partition)));
         }
         if assigned.is_empty() {

@@ -108,10 +108,48 @@ impl BrokerHealth {
             .lines()
             .filter_map(|line| line.split_once('\t'))
         {
-            report.reasons.push((cause.into(), sentence.into()));
+            // Making room mends what the other reasons would have the user repair.
+            let at = if cause == FULL_DISK {
+                0
+            } else {
+                report.reasons.len()
+            };
+            report.reasons.insert(at, (cause.into(), sentence.into()));
             if report.state == State::Balanced && cause != STRAY {
                 report.state = State::Blocked;
             }
         }
+    }
+}
+
+/// A question to a node that serves no clients yet. To a broker that does, it is an ApiVersions
+/// request of version 0 with an unusual client id.
+pub const WAITING_PROBE: &[u8] = b"\0\0\0\x1a\0\x12\0\0\0\0\0\0\0\x10ottla.waiting.v1";
+
+/// The answer to [`WAITING_PROBE`] of a node that has no quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// The time since the node's start.
+    pub waited_ms: u64,
+    /// The text of a [`Report`] with the reason [`NO_QUORUM`].
+    pub report: String,
+}
+
+impl Waiting {
+    const PREFIX: &str = "ottla.waiting.v1 ";
+
+    /// Reads all that the node has sent; `None` if that is something else.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (waited_ms, report) = text.strip_prefix(Self::PREFIX)?.split_once('\n')?;
+        Some(Self {
+            waited_ms: waited_ms.parse().ok()?,
+            report: report.to_owned(),
+        })
+    }
+}
+
+impl std::fmt::Display for Waiting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}{}\n{}", Self::PREFIX, self.waited_ms, self.report)
     }
 }

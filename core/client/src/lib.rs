@@ -6,6 +6,7 @@
 //! take its responses and send further requests.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 pub mod admin;
 pub mod assignor;

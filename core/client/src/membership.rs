@@ -7,6 +7,7 @@ mod embedded;
 use bytes::Bytes;
 pub use consumer_protocol::GroupProtocol;
 pub use embedded::EmbeddedStep;
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
@@ -27,7 +28,7 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Str};
 
 use self::consumer_protocol::Reconciliation;
 use self::embedded::EmbeddedProtocol;
-use super::assignor::{Assignor, Subscription, TopicPartition};
+use super::assignor::{Assignor, Subscription};
 use super::session::{Destination, Session, Topics};
 use crate::network::{Reply, RequestId, Target};
 
@@ -238,7 +239,7 @@ impl Membership {
     }
 
     /// Forgets the coordinator, and schedules a new lookup.
-    pub fn lose_coordinator(&mut self, now: Instant) {
+    pub(crate) fn lose_coordinator(&mut self, now: Instant) {
         self.coordinator = None;
         if !matches!(self.state, State::Left | State::FindingCoordinator(_)) {
             self.state = State::Idle {
@@ -255,7 +256,7 @@ impl Membership {
     }
 
     /// Tells whether rebalances revoke only the partitions that move to another member (KIP-429).
-    pub fn is_cooperative(&self) -> bool {
+    pub(crate) fn is_cooperative(&self) -> bool {
         self.is_classic()
             && self
                 .config
@@ -332,7 +333,7 @@ impl Membership {
     /// Reacts to a rejected offset commit by rejoining, giving up the membership or failing,
     /// depending on `error`. Does nothing unless this is a stable member of a classic group, still
     /// in `generation_id`.
-    pub fn commit_refused(&mut self, now: Instant, generation_id: i32, error: ErrorCode) {
+    pub(crate) fn commit_refused(&mut self, now: Instant, generation_id: i32, error: ErrorCode) {
         if generation_id != self.generation_id || !self.is_stable() || !self.is_classic() {
             return;
         }
@@ -358,7 +359,7 @@ impl Membership {
         let owned_of = |topic: &Str| {
             self.owned
                 .iter()
-                .filter(|(owned, _)| owned == topic)
+                .filter(|TopicPartition { topic: owned, .. }| owned == topic)
                 .count()
         };
 
@@ -519,7 +520,7 @@ impl Membership {
     /// Encodes the member's topics and owned partitions as JoinGroup metadata.
     fn encode_subscription(&self) -> Bytes {
         let mut owned: SmallMap<Str, Vec<i32>> = SmallMap::new();
-        for (topic, partition) in &self.owned {
+        for TopicPartition { topic, partition } in &self.owned {
             owned.or_default(topic.clone()).push(*partition);
         }
 
@@ -914,7 +915,7 @@ fn decode_subscription(metadata: &Bytes) -> Subscription {
         topic
             .partitions
             .iter()
-            .map(|partition| (topic.topic.detached(), *partition))
+            .map(|partition| TopicPartition::new(topic.topic.detached(), *partition))
             .collect::<Vec<_>>()
     });
     Subscription {
@@ -926,7 +927,7 @@ fn decode_subscription(metadata: &Bytes) -> Subscription {
 /// Encodes the partitions as a member's assignment for SyncGroup.
 fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
     let mut topics: SmallMap<Str, Vec<i32>> = SmallMap::new();
-    for (topic, partition) in partitions {
+    for TopicPartition { topic, partition } in partitions {
         topics.or_default(topic.clone()).push(*partition);
     }
 
@@ -947,7 +948,7 @@ pub fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
         topic
             .partitions
             .iter()
-            .map(|partition| (topic.topic.detached(), *partition))
+            .map(|partition| TopicPartition::new(topic.topic.detached(), *partition))
             .collect::<Vec<_>>()
     };
     read.assigned_partitions

@@ -17,13 +17,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::{BatchBuilder, Compression, Compressors};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::{BatchBuilder, Compression, Compressors};
 
 pub use self::accumulator::HeldBatch;
 use self::accumulator::{TopicState, UnassignedRecords};
@@ -33,7 +34,6 @@ use self::transactions::Transactions;
 pub use self::transactions::{
     GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus,
 };
-use crate::assignor::TopicPartition;
 use crate::network::{Failure, LinkEvent, Reply, RequestId};
 use crate::partitioner::{Partitioner, Partitioning};
 use crate::session::{Destination, Session, SessionConfig};
@@ -581,7 +581,7 @@ impl Producer {
         let ready = self.queues.iter().filter_map(|(place, queue)| {
             let due = self.next_batch_due(place, queue)?;
             // A batch that waits for its leader's link is woken by that link.
-            let leader = self.session.cluster().leader(&place.0, place.1);
+            let leader = self.session.cluster().leader(&place.topic, place.partition);
             let waits = |(leader, target)| {
                 self.connecting.contains(&leader) && self.session.is_connecting(target)
             };
@@ -650,7 +650,7 @@ impl Producer {
         is_meant: impl Fn(&Batch) -> bool,
     ) {
         let mut failed = Vec::new();
-        for ((topic, _), queue) in self
+        for (TopicPartition { topic, .. }, queue) in self
             .queues
             .iter_mut()
             .filter(|(_, queue)| queue.in_flight == 0)
@@ -757,7 +757,7 @@ impl Producer {
     /// producer stays usable, since a later attempt may succeed once an ACL has been added.
     fn fail_unsent(&mut self, error: ErrorCode) {
         let mut refused = Vec::new();
-        for ((topic, _), queue) in &mut self.queues {
+        for (TopicPartition { topic, .. }, queue) in &mut self.queues {
             let unsent = queue.take_if(|batch| batch.sequence.is_none() && batch.request.is_none());
             refused.extend(unsent.into_iter().map(|batch| (topic.clone(), batch)));
         }

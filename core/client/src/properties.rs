@@ -1,11 +1,12 @@
 //! The settings of clients, from properties with Kafka's keys. Errors are sentences that name the
 //! key, with its file and line where there are some.
 
-use ottla_auth::properties::parse_properties;
-use ottla_auth::{Keys, text};
+use ottla_auth::Keys;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
-use ottla_log::record::{Compression, CompressionType};
+use ottla_record::{Compression, CompressionType};
+use ottla_text::encoding;
+use ottla_text::properties::parse_properties;
 
 use crate::assignor::Assignor;
 use crate::partitioner::Partitioning;
@@ -122,7 +123,7 @@ impl Properties {
         let Some(value) = self.get(key) else {
             return Ok(None);
         };
-        if text::has_stand_ins(value) {
+        if encoding::is_garbled(value) {
             let sentence = format!("the value of {key} is not UTF-8: save the file as UTF-8");
             return Err(self.at(key, sentence));
         }

@@ -295,7 +295,7 @@ impl Session {
     }
 
     /// Sends a request with its own timeout, in ms. Returns `None` if the destination is unknown.
-    pub fn send_within<R: Request + Send + Sync + 'static>(
+    pub(crate) fn send_within<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
         to: &Destination,

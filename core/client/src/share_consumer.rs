@@ -9,8 +9,8 @@ use ottla_base::ids::{TopicIdPartition, grouped};
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::{BTreeMap, IntoTree as _};
-use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::Compressors;
 
 use self::heartbeat::Heartbeat;
 use self::line::Line;

@@ -19,9 +19,8 @@ mod window;
 pub use self::cause::{Cause, duration_in_english, with_commas};
 pub use self::incidents::{Event, Incidents, Notice};
 pub use self::monitor::Monitor;
-pub use self::report::{
-    Commit, GroupStatus, Overview, PartitionName, PartitionStatus, Report, Status, TopicLag,
-};
+use self::report::TopicLag;
+pub use self::report::{Commit, GroupStatus, Overview, PartitionStatus, Report, Status};
 pub use self::rules::{RuleSet, Rules};
 pub use self::tracker::{Membership, Owner, Tracker};
 pub use self::window::SLOTS;

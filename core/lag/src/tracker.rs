@@ -127,7 +127,7 @@ impl Tracker {
     }
 
     /// Forgets the sampled log offsets of the topics for which `exists` returns false.
-    pub fn retain_topics(&mut self, exists: impl Fn(&str) -> bool) {
+    pub(crate) fn retain_topics(&mut self, exists: impl Fn(&str) -> bool) {
         self.logs.retain(|(topic, _), _| exists(topic));
     }
 

@@ -2,9 +2,9 @@
 
 use std::io::IoSlice;
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::{Now, Timestamp};
 use ottla_base::tree::BTreeMap;
+use ottla_planted::Mutation;
 
 use super::error::LogError;
 use super::log::{Log, LogOffsetMetadata};
@@ -14,7 +14,7 @@ use super::producer_state::{
 use super::segment::{RollParams, Segment};
 use super::store::LogStore;
 
-use crate::record::{
+use ottla_record::{
     BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views, up_convert,
 };
 
@@ -51,7 +51,7 @@ pub struct LogAppendInfo {
     /// The first offset of the log.
     pub log_start_offset: i64,
     /// The epoch of the last batch.
-    pub last_leader_epoch: i32,
+    pub(crate) last_leader_epoch: i32,
     /// Bytes written.
     pub size: u64,
     /// True if the batch was already in the log. Nothing was written, and the offsets are those of
@@ -241,7 +241,7 @@ impl<S: LogStore> Log<S> {
         for batch in batch_views(records) {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(crate::record::BatchError::Incomplete { .. }) => break,
+                Err(ottla_record::BatchError::Incomplete { .. }) => break,
                 Err(error) => return Err(LogError::InvalidRecords(error.to_string())),
             };
             if batch.partition_leader_epoch > leader_epoch {

@@ -76,7 +76,7 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, CheckpointError> {
 }
 
 /// Formats a `leader-epoch-checkpoint` file from `(epoch, start offset)` pairs.
-pub fn format_epochs(epochs: impl ExactSizeIterator<Item = (i32, i64)>) -> String {
+pub(crate) fn format_epochs(epochs: impl ExactSizeIterator<Item = (i32, i64)>) -> String {
     format(epochs.map(|(epoch, start_offset)| format!("{epoch} {start_offset}")))
 }
 

@@ -1,6 +1,6 @@
 //! The topic configuration that a log acts on.
 
-use ottla_base::planted::Planted;
+use ottla_planted::Planted;
 
 /// The topic configs that a log uses, with Kafka's defaults.
 #[derive(Clone, Debug, PartialEq)]

@@ -28,7 +28,7 @@ pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The marker file that exists while a change to durable data, such as a truncation, is not yet
 /// synced. Apache Kafka ignores it.
-pub const UNSETTLED_FILE: &str = ".ottla_unsettled";
+pub(crate) const UNSETTLED_FILE: &str = ".ottla_unsettled";
 /// Holds a replica's log start offset.
 pub(crate) const LOG_START_FILE: &str = ".ottla_log_start";
 /// Holds the offset from which an opening has to check the log for damage.
@@ -48,7 +48,7 @@ pub(crate) const SEGMENT_LIST_FILE: &str = ".ottla_segments";
 /// Ends the name of a partition directory that is being deleted.
 pub const DELETE_DIR_SUFFIX: &str = "-delete";
 /// Ends the name of a replica that is being copied from another log directory.
-pub const FUTURE_DIR_SUFFIX: &str = "-future";
+pub(crate) const FUTURE_DIR_SUFFIX: &str = "-future";
 /// Ends the name of a directory whose replica the metadata does not know.
 pub const STRAY_DIR_SUFFIX: &str = "-stray";
 

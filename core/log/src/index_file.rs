@@ -17,7 +17,7 @@ const BLOCK_BYTES: usize = 4_096;
 
 /// An index file of sorted `N`-byte entries, with a write buffer.
 #[derive(Clone, Debug)]
-pub struct IndexFile<F, const N: usize> {
+pub(crate) struct IndexFile<F, const N: usize> {
     file: F,
     /// Entries in the file.
     written: u32,
@@ -27,7 +27,7 @@ pub struct IndexFile<F, const N: usize> {
 
 impl<F: Clone, const N: usize> IndexFile<F, N> {
     /// Wraps a file of `len` bytes. A torn last entry is not counted.
-    pub fn new(file: F, len: u64) -> Self {
+    pub(crate) fn new(file: F, len: u64) -> Self {
         let written = u32::try_from(len.checked_div(N as u64).unwrap_or(0)).unwrap_or(u32::MAX);
         Self {
             file,
@@ -37,19 +37,22 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
     }
 
     /// Returns the file. Call [`IndexFile::write_out`] before syncing it.
-    pub fn file(&self) -> &F {
+    pub(crate) fn file(&self) -> &F {
         &self.file
     }
 
     /// Returns the number of entries, including buffered ones.
-    pub fn entries(&self) -> u32 {
+    pub(crate) fn entries(&self) -> u32 {
         self.written
             .saturating_add(u32::try_from(self.tail.len()).unwrap_or(u32::MAX))
     }
 
     /// Writes the buffered entries to the file if the buffer is full, so that the next
     /// [`IndexFile::push`] needs no I/O.
-    pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn reserve<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<(), StoreError> {
         if self.tail.len().saturating_add(1).saturating_mul(N) > TAIL_BYTES_MAX {
             self.write_out(store)?;
         }
@@ -57,13 +60,16 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
     }
 
     /// Appends an index entry to the in-memory buffer, without writing it to the file yet.
-    pub fn push(&mut self, entry: [u8; N]) {
+    pub(crate) fn push(&mut self, entry: [u8; N]) {
         self.tail.push(entry);
     }
 
     /// Writes the buffered entries to the file, and frees the buffer. Returns false if it was
     /// empty.
-    pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
+    pub(crate) fn write_out<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<bool, StoreError> {
         if self.tail.is_empty() {
             return Ok(false);
         }
@@ -79,7 +85,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
     }
 
     /// Returns the entry at `index`, counted from 0; `None` past the end.
-    pub fn entry<S: LogStore<File = F>>(
+    pub(crate) fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         index: u32,
@@ -94,7 +100,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
     }
 
     /// Returns the last entry; `None` if the index is empty.
-    pub fn last<S: LogStore<File = F>>(
+    pub(crate) fn last<S: LogStore<File = F>>(
         &self,
         store: &mut S,
     ) -> Result<Option<[u8; N]>, StoreError> {
@@ -106,7 +112,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
 
     /// Returns the index of the first entry for which `before` is false, searching from `from` on.
     /// `before` must be true for a prefix of the entries.
-    pub fn partition_point<S: LogStore<File = F>>(
+    pub(crate) fn partition_point<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         from: u32,
@@ -158,7 +164,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
 
     /// Tells whether the index's entries are in order, meaning that `follows(previous, next)` holds
     /// for every adjacent pair.
-    pub fn rises<S: LogStore<File = F>>(
+    pub(crate) fn rises<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         follows: impl Fn(&[u8; N], &[u8; N]) -> bool,
@@ -190,7 +196,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
 
     /// Empties the index: truncates its file, including any partly written entry, and drops the
     /// buffered entries.
-    pub fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         store.truncate(&self.file, 0)?;
         self.written = 0;
         self.tail = Vec::new();
@@ -198,7 +204,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
     }
 
     /// Keeps the first `entries` only.
-    pub fn truncate<S: LogStore<File = F>>(
+    pub(crate) fn truncate<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         entries: u32,

@@ -1,8 +1,9 @@
 //! The journal of a log directory: one file whose sync makes appends to many segments durable.
 //!
-//! The file is written in full before its first use, so a sync changes no metadata. After a header
-//! it has two halves, which are filled in turn with frames. Before a half is used again, the
-//! segments of its entries are synced and its first frame is replaced by an empty one.
+//! After a header the file has two halves, which are filled in turn with frames. Before a half is
+//! used again, the segments of its entries are synced and its first frame is replaced by an empty
+//! one. The file grows by zeros, which are synced before a frame replaces them. So a frame's sync
+//! changes no metadata, and a file that is not full size ends in a page of zeros.
 //!
 //! | part | fields, all big-endian |
 //! |---|---|
@@ -30,17 +31,19 @@ use bytes::{BufMut as _, Bytes};
 use ottla_base::ids::TopicIdPartition;
 
 pub use self::replay::{Replay, Replayed, replay};
-use crate::crc::{CrcAlgorithm, Digest};
 use crate::{Log, LogError, LogStore, SegmentPosition, StoreError};
+use ottla_record::crc::{CrcAlgorithm, Digest};
 
-const SIGNATURE: [u8; 8] = *b"OTTLAJ\0\x01";
+const SIGNATURE: [u8; 8] = *b"OTTLAJ\0\x02";
+/// Version 1 had its full size before the first frame, and is read by the same rules.
+const SIGNATURE_V1: [u8; 8] = *b"OTTLAJ\0\x01";
 const HEADER_BYTES: u64 = 4 << 10;
 const FRAME_HEADER_BYTES: usize = 16;
 const ENTRY_HEADER_BYTES: usize = 40;
-/// The zeros that one call of [`Writer::grow`] writes.
-const GROWTH_BYTES: u64 = 2 << 20;
-/// A larger append takes longer to write twice than its segment takes to sync.
-const APPEND_BYTES_MAX: u64 = 512 << 10;
+/// The memory that is kept from one frame for the next.
+const FRAME_BUFFER_BYTES: usize = 4 << 20;
+/// The zeros that one call of [`Writer::grow`] writes, and that are kept ahead of the frames.
+const GROWTH_BYTES: u64 = 512 << 10;
 
 /// Returns the path of a log directory's journal, the file whose sync makes appends to many
 /// segments durable.
@@ -78,6 +81,8 @@ pub struct Writer<F> {
     generation: u64,
     /// The bytes of the current half that are written.
     used: u64,
+    /// The file's size as of its last sync; 0 before its first.
+    synced_size: u64,
     frame: Vec<u8>,
 }
 
@@ -116,7 +121,7 @@ impl<S: LogStore> Log<S> {
 
 impl<F> Writer<F> {
     /// Creates the journal file of `log_dir`, a write-ahead log that its partitions share. Only the
-    /// header is written: call `Writer::grow` until the file reaches its capacity of `bytes`.
+    /// header is written: `Writer::grow` extends the file up to its capacity of `bytes`.
     /// `salt` seeds the file's checksums.
     pub fn create<S: LogStore<File = F>>(
         store: &mut S,
@@ -138,23 +143,35 @@ impl<F> Writer<F> {
             half_bytes,
             generation: 0,
             used: 0,
+            synced_size: 0,
             frame: vec![0; FRAME_HEADER_BYTES],
         })
     }
 
-    /// Preallocates more of the journal file by appending up to `GROWTH_BYTES` of zeros. Returns
-    /// false if it had its full size already.
+    /// Notes that the file's creation or growth has been synced.
+    pub fn grown<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+        self.synced_size = store.len(&self.file)?;
+        Ok(())
+    }
+
+    /// Appends zeros if the frames come near the file's end. Returns true if it has: sync the file
+    /// then, and call [`Writer::grown`].
     pub fn grow<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
-        let size = self.start_of(1).saturating_add(self.half_bytes);
-        let missing = size
-            .saturating_sub(store.len(&self.file)?)
-            .min(GROWTH_BYTES);
+        let missing = self.capacity().saturating_sub(self.synced_size);
+        if missing == 0 || self.is_prepared(GROWTH_BYTES / 2) {
+            return Ok(false);
+        }
+
         // A larger write would get large folios, each of which a small frame dirties as a whole.
         let zeros = [0; HEADER_BYTES as usize];
-        for _ in 0..missing / HEADER_BYTES {
+        for _ in 0..missing.min(GROWTH_BYTES) / HEADER_BYTES {
             store.append(&self.file, &[IoSlice::new(&zeros)])?;
         }
-        Ok(missing > 0)
+        Ok(true)
+    }
+
+    fn capacity(&self) -> u64 {
+        self.start_of(1).saturating_add(self.half_bytes)
     }
 
     /// Returns the open file of the journal, the write-ahead log that a log directory's partitions
@@ -163,17 +180,28 @@ impl<F> Writer<F> {
         &self.file
     }
 
-    /// Tells whether an append of `size` bytes is small enough for the journal. The journal is a
-    /// log directory's write-ahead file, in which one sync makes appends to many segments durable.
-    pub fn accepts(&self, size: u64) -> bool {
-        size <= APPEND_BYTES_MAX.min(self.half_bytes / 2)
+    /// Returns the most bytes of batches that one entry may have.
+    pub fn entry_bytes_max(&self) -> u64 {
+        (self.half_bytes / 2).min(GROWTH_BYTES / 2)
     }
 
-    /// Tells whether an entry with `size` bytes of batches still fits into the active half of the
-    /// journal. The journal is a write-ahead log file whose two halves are filled in turn.
+    /// Tells whether an entry with `size` bytes of batches still fits into the current half.
     pub fn has_room(&self, size: u64) -> bool {
+        self.used_with(size) <= self.half_bytes
+    }
+
+    /// Tells whether the file has grown enough for a further entry with `size` bytes of batches.
+    pub fn is_prepared(&self, size: u64) -> bool {
+        let end = self
+            .start_of(self.generation)
+            .saturating_add(self.used_with(size));
+        self.synced_size >= self.capacity().min(end.saturating_add(HEADER_BYTES))
+    }
+
+    /// Returns the used bytes of the current half after a further entry with `size` bytes.
+    fn used_with(&self, size: u64) -> u64 {
         let frame_bytes = self.frame.len().saturating_add(ENTRY_HEADER_BYTES) as u64;
-        self.used.saturating_add(frame_bytes).saturating_add(size) <= self.half_bytes
+        self.used.saturating_add(frame_bytes).saturating_add(size)
     }
 
     /// Buffers the batches of `append` for the next write to the write-ahead journal. `None`
@@ -202,19 +230,18 @@ impl<F> Writer<F> {
     /// Writes the buffered entries to the journal, the log directory's write-ahead log, as one
     /// checksummed frame. Returns false if nothing was buffered.
     pub fn write<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
-        let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
-        let (header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
+        let entries = self.frame.get(FRAME_HEADER_BYTES..).unwrap_or_default();
         if entries.is_empty() {
             return Ok(false);
         }
 
-        header.copy_from_slice(&self.frame_header(entries));
-        store.write_at(
-            &self.file,
-            self.start_of(self.generation).saturating_add(self.used),
-            &frame,
-        )?;
-        self.used = self.used.saturating_add(frame.len() as u64);
+        let header = self.frame_header(entries);
+        self.frame.splice(..FRAME_HEADER_BYTES, header);
+        let at = self.start_of(self.generation).saturating_add(self.used);
+        store.write_at(&self.file, at, &self.frame)?;
+        self.used = self.used.saturating_add(self.frame.len() as u64);
+        self.frame.truncate(FRAME_HEADER_BYTES);
+        self.frame.shrink_to(FRAME_BUFFER_BYTES);
         Ok(true)
     }
 

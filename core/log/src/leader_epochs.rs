@@ -3,9 +3,9 @@
 use super::checkpoint::{CheckpointError, format_epochs, parse_epochs};
 
 /// The value for "no epoch" in requests and responses.
-pub const UNDEFINED_EPOCH: i32 = -1;
+pub(crate) const UNDEFINED_EPOCH: i32 = -1;
 /// The value for "no offset" in responses.
-pub const UNDEFINED_EPOCH_OFFSET: i64 = -1;
+pub(crate) const UNDEFINED_EPOCH_OFFSET: i64 = -1;
 
 /// A leader epoch and the offset at which it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl LeaderEpochs {
     /// Returns the largest epoch not above `requested` and its end offset, for
     /// OffsetForLeaderEpoch. The newest epoch ends at `log_end_offset`. Returns (−1, −1) if this
     /// log has not seen `requested` yet.
-    pub fn end_offset_for(&self, requested: i32, log_end_offset: i64) -> (i32, i64) {
+    pub(crate) fn end_offset_for(&self, requested: i32, log_end_offset: i64) -> (i32, i64) {
         const UNDEFINED: (i32, i64) = (UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET);
         if requested == UNDEFINED_EPOCH {
             return UNDEFINED;

@@ -6,6 +6,7 @@
 //! reads from a disk.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,
@@ -17,8 +18,6 @@ mod append;
 pub mod checkpoint;
 pub mod cleaner;
 mod config;
-#[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
-pub mod crc;
 pub mod damage;
 mod error;
 pub mod file_list;
@@ -43,7 +42,6 @@ pub mod producer_snapshot;
 pub mod producer_state;
 mod read;
 mod read_only;
-pub mod record;
 mod recovery;
 mod repeated;
 pub mod reserve;
@@ -79,8 +77,10 @@ pub use memory::MemoryStore;
 pub use producer_state::{AppendOrigin, ProducerState};
 pub use read::{FetchDataInfo, FetchIsolation, ReadHint};
 pub use read_only::ReadOnly;
+#[cfg(test)]
+use recovery::RecoveryReport;
 pub use recovery::overlaps::{has_overlap, superseded_segments, sync_set_aside};
-pub use recovery::{OpenLog, Recovery, RecoveryReport, Truncation};
+pub use recovery::{OpenLog, Recovery, Truncation};
 pub use segment::Segment;
 pub use store::{LogStore, StoreError};
 pub use tiered::{Retention, SegmentFiles};

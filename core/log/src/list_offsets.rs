@@ -7,7 +7,7 @@ use super::error::LogError;
 use super::log::Log;
 use super::segment::{BatchAt, Segment};
 use super::store::LogStore;
-use crate::record::{Batch, Compressors, record_views};
+use ottla_record::{Batch, Compressors, record_views};
 
 /// The end of the log, or of what the reader may see.
 pub const LATEST_TIMESTAMP: Timestamp = -1;

@@ -10,9 +10,9 @@
 
 use std::collections::VecDeque;
 
-use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now, Timestamp};
+use ottla_planted::Mutation;
 
 use super::LogConfig;
 use super::error::LogError;
@@ -23,7 +23,7 @@ use super::read::ReadHintCache;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 use super::unsettled::UnsettledMarker;
-use crate::crc::{CrcAlgorithm, checksum};
+use ottla_record::crc::{CrcAlgorithm, checksum};
 
 /// One replica of a partition on disk: its segments, offsets, leader epochs and producer state.
 ///

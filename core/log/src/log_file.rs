@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::error::LogError;
 use super::store::LogStore;
-use crate::record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
+use ottla_record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 
 /// A sequential reader of the batches in one `.log` file. It needs neither an open log nor the
 /// segment's indexes.

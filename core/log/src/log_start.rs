@@ -9,12 +9,12 @@
 //! All of them trim the leader epochs as soon as the start moves. A start above the first epoch is
 //! therefore not this log's, and is lowered to that epoch.
 
-use super::crc::{CrcAlgorithm, checksum};
 use super::damage::one_bit_flips;
 use super::file_names::{
     self, DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX,
 };
 use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
+use ottla_record::crc::{CrcAlgorithm, checksum};
 
 /// The size limit of a file from [`SavedStart::text`].
 const FILE_BYTES_MAX: usize = 64;

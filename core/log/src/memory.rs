@@ -17,7 +17,7 @@ use rpds::VectorSync;
 use super::store::{Entry, LogStore, StoreError};
 
 /// Bytes in a page: what a disk writes whole or not at all.
-pub const PAGE_SIZE: usize = 4096;
+pub(crate) const PAGE_SIZE: usize = 4096;
 
 /// The id of a file in the in-memory store. It stays the same when the file is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,7 +85,7 @@ impl Content {
     /// Returns a copy with the page at `index` replaced, for simulated disks. The copy is unchanged
     /// if there is no such page or its length differs.
     #[must_use]
-    pub fn with_page(&self, index: usize, page: Bytes) -> Self {
+    pub(crate) fn with_page(&self, index: usize, page: Bytes) -> Self {
         match self.pages.get(index) {
             Some(old) if old.len() == page.len() => Self {
                 pages: self

@@ -22,7 +22,7 @@ pub struct OffsetPosition {
 
 /// A segment's `.index` file, which maps offsets to byte positions in the segment.
 #[derive(Clone, Debug)]
-pub struct OffsetIndex<F> {
+pub(crate) struct OffsetIndex<F> {
     base_offset: i64,
     entries: IndexFile<F, OFFSET_INDEX_ENTRY_SIZE>,
     last_offset: i64,
@@ -30,7 +30,7 @@ pub struct OffsetIndex<F> {
 
 impl<F: Clone> OffsetIndex<F> {
     /// Opens an index over a file of `len` bytes, without checking its entries.
-    pub fn open<S: LogStore<File = F>>(
+    pub(crate) fn open<S: LogStore<File = F>>(
         store: &mut S,
         file: F,
         base_offset: i64,
@@ -45,17 +45,17 @@ impl<F: Clone> OffsetIndex<F> {
         Ok(index)
     }
 
-    pub fn file(&self) -> &F {
+    pub(crate) fn file(&self) -> &F {
         self.entries.file()
     }
 
     /// Returns the number of entries, including buffered ones.
-    pub fn entries(&self) -> u32 {
+    pub(crate) fn entries(&self) -> u32 {
         self.entries.entries()
     }
 
     /// Tells whether another entry would exceed `segment.index.bytes`.
-    pub fn is_full(&self, segment_index_bytes: u64) -> bool {
+    pub(crate) fn is_full(&self, segment_index_bytes: u64) -> bool {
         u64::from(self.entries())
             >= segment_index_bytes
                 .checked_div(OFFSET_INDEX_ENTRY_SIZE as u64)
@@ -64,13 +64,16 @@ impl<F: Clone> OffsetIndex<F> {
 
     /// Writes the buffered entries to the file if the buffer is full, so that the next
     /// [`OffsetIndex::push`] needs no I/O.
-    pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn reserve<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<(), StoreError> {
         self.entries.reserve(store)
     }
 
     /// Appends an entry that maps `offset` to the file `position`. Does nothing if the last entry
     /// already has this offset or a higher one.
-    pub fn push(&mut self, offset: i64, position: u64) {
+    pub(crate) fn push(&mut self, offset: i64, position: u64) {
         let relative = u32::try_from(offset.saturating_sub(self.base_offset));
         let (Ok(relative), Ok(position)) = (relative, u32::try_from(position)) else {
             return;
@@ -85,12 +88,15 @@ impl<F: Clone> OffsetIndex<F> {
     }
 
     /// Writes the buffered entries to the file. Returns false if there were none.
-    pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
+    pub(crate) fn write_out<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<bool, StoreError> {
         self.entries.write_out(store)
     }
 
     /// Returns the last entry; `None` if the index is empty.
-    pub fn last<S: LogStore<File = F>>(
+    pub(crate) fn last<S: LogStore<File = F>>(
         &self,
         store: &mut S,
     ) -> Result<Option<OffsetPosition>, StoreError> {
@@ -98,7 +104,7 @@ impl<F: Clone> OffsetIndex<F> {
     }
 
     /// Returns the entry at `slot`, counted from 0; `None` past the end.
-    pub fn entry<S: LogStore<File = F>>(
+    pub(crate) fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         slot: u32,
@@ -111,7 +117,7 @@ impl<F: Clone> OffsetIndex<F> {
 
     /// Returns the last entry at or below `offset`, or else the start of the segment. A search for
     /// `offset` starts there.
-    pub fn lookup<S: LogStore<File = F>>(
+    pub(crate) fn lookup<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         offset: i64,
@@ -145,7 +151,7 @@ impl<F: Clone> OffsetIndex<F> {
     /// Finds the last index entry at or below the byte `position` of the segment, or the segment's
     /// start if there is none. Returns the entry's number and the entry. The search begins at entry
     /// number `from`, which must point below `position`.
-    pub fn lookup_position<S: LogStore<File = F>>(
+    pub(crate) fn lookup_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         from: u32,
@@ -158,7 +164,7 @@ impl<F: Clone> OffsetIndex<F> {
     }
 
     /// Tells whether offsets and positions strictly increase from entry to entry.
-    pub fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
+    pub(crate) fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.rises(store, |before, after| {
             let before = self.parse(*before);
             let after = self.parse(*after);
@@ -167,14 +173,14 @@ impl<F: Clone> OffsetIndex<F> {
     }
 
     /// Empties the index, even if its file is corrupt.
-    pub fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         self.entries.clear(store)?;
         self.last_offset = self.base_offset;
         Ok(())
     }
 
     /// Drops the entries from `offset` on.
-    pub fn truncate_to<S: LogStore<File = F>>(
+    pub(crate) fn truncate_to<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         offset: i64,

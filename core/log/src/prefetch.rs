@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use crate::damage::WINDOW_BYTES;
-use crate::record::BATCH_HEADER_SIZE;
 use crate::{Log, LogError, LogStore, Segment, StoreError};
+use ottla_record::BATCH_HEADER_SIZE;
 
 /// So many of a log's newest bytes are taken to be in the page cache while they are fresh.
 const TAIL_BYTES: u64 = 1 << 20;

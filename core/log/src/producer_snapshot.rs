@@ -10,9 +10,9 @@
 use std::fmt;
 
 use super::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
-use crate::crc::{CrcAlgorithm, checksum};
-use crate::record::NO_SEQUENCE;
 use crate::{Log, LogStore};
+use ottla_record::NO_SEQUENCE;
+use ottla_record::crc::{CrcAlgorithm, checksum};
 
 const VERSION: i16 = 1;
 const ENTRY_SIZE: usize = 46;

@@ -22,7 +22,7 @@ use ottla_base::tree::IntoTree as _;
 
 use super::error::LogError;
 use super::txn_index::AbortedTxn;
-use crate::record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, record_views};
+use ottla_record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, record_views};
 
 /// Batches remembered for each producer; the reason why a client may have at most five requests in
 /// flight.
@@ -76,7 +76,7 @@ impl BatchMetadata {
 
     /// Returns the sequence of the batch's first record.
     pub fn first_sequence(&self) -> i32 {
-        crate::record::decrement_sequence(self.last_sequence, self.offset_delta)
+        ottla_record::decrement_sequence(self.last_sequence, self.offset_delta)
     }
 }
 
@@ -400,7 +400,7 @@ impl ProducerState {
 
     /// Returns what the last stable offset will be once the transaction `completed` no longer
     /// counts as open.
-    pub fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
+    pub(crate) fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
         let other = self
             .ongoing
             .iter()
@@ -437,7 +437,7 @@ impl ProducerState {
     /// Returns the first offset of the oldest unstable transaction, or `None` if there is none. A
     /// transaction is unstable if it is open, if its end marker is not replicated yet, or if that
     /// marker may lie in a damaged batch.
-    pub fn first_unstable_offset(&self) -> Option<i64> {
+    pub(crate) fn first_unstable_offset(&self) -> Option<i64> {
         let ongoing = self.ongoing.first_key_value();
         let unreplicated = self.unreplicated.first_key_value();
         let undecided = self.skipped.and_then(|skipped| skipped.undecided_from);
@@ -504,25 +504,25 @@ impl ProducerState {
     }
 
     /// Returns the first offset of the oldest open transaction, if there is one.
-    pub fn first_undecided_offset(&self) -> Option<i64> {
+    pub(crate) fn first_undecided_offset(&self) -> Option<i64> {
         self.ongoing
             .first_key_value()
             .map(|(first_offset, _)| *first_offset)
     }
 
     /// Returns the offset below which all batches have been applied to this state.
-    pub fn map_end_offset(&self) -> i64 {
+    pub(crate) fn map_end_offset(&self) -> i64 {
         self.map_end_offset
     }
 
     /// Records that the producer state reflects all batches below `offset`.
-    pub fn set_map_end_offset(&mut self, offset: i64) {
+    pub(crate) fn set_map_end_offset(&mut self, offset: i64) {
         self.map_end_offset = offset;
     }
 
     /// Forgets the ended transactions, and any skipped range of damaged batches, below the new log
     /// start offset. Producers stay until they expire.
-    pub fn log_start_offset_advanced(&mut self, log_start_offset: i64) {
+    pub(crate) fn log_start_offset_advanced(&mut self, log_start_offset: i64) {
         self.high_watermark_advanced(log_start_offset);
         self.skipped
             .take_if(|skipped| skipped.end_offset <= log_start_offset);
@@ -530,12 +530,7 @@ impl ProducerState {
     }
 
     /// Forgets producers that have been silent for `producer.id.expiration.ms` and have no
-    /// transaction open.
-    pub fn remove_expired(&mut self, now_ms: Timestamp, expiration_ms: i64) {
-        self.remove_expired_below(i64::MAX, now_ms, expiration_ms);
-    }
-
-    /// Forgets expired producers, except those with a batch at `offset` or later.
+    /// transaction open, except those with a batch at `offset` or later.
     pub(super) fn remove_expired_below(
         &mut self,
         offset: i64,

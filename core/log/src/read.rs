@@ -1,6 +1,6 @@
 //! Reading: slices of the log, never bytes.
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 
 use super::error::LogError;
 use super::log::{Log, LogOffsetMetadata, SegmentPosition};
@@ -79,8 +79,6 @@ pub struct FetchDataInfo<L> {
     pub records: Option<L>,
     /// Bytes in `records`.
     pub size: u64,
-    /// The first batch is larger than `max_bytes`, and so was left out.
-    pub first_entry_incomplete: bool,
     /// For `TxnCommitted`: the transactions aborted among these records, in the order of their
     /// first offsets.
     pub aborted_transactions: Vec<AbortedTxn>,
@@ -156,7 +154,6 @@ impl<S: LogStore> Log<S> {
         };
         let Some(stop) = stop else {
             return Ok(FetchDataInfo {
-                first_entry_incomplete: true,
                 ..empty_read(fetch_offset)
             });
         };
@@ -186,7 +183,6 @@ impl<S: LogStore> Log<S> {
             fetch_offset,
             records: Some(records),
             size,
-            first_entry_incomplete: false,
             aborted_transactions,
             next,
         })
@@ -528,7 +524,6 @@ fn empty_read<L>(fetch_offset: LogOffsetMetadata) -> FetchDataInfo<L> {
         fetch_offset,
         records: None,
         size: 0,
-        first_entry_incomplete: false,
         aborted_transactions: Vec::new(),
         next: None,
     }

@@ -16,8 +16,8 @@
 //! replicas may be damaged elsewhere. Recovery marks the log, and begins again. It then checks each
 //! segment before it walks it, and steps over the damage, which a repair fills later.
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
+use ottla_planted::Mutation;
 
 use self::outcomes::TransactionOutcomes;
 use super::LogConfig;

@@ -8,7 +8,7 @@ use super::error::LogError;
 use super::log::Log;
 use super::producer_state::{BATCHES_MAX, BatchMetadata};
 use super::store::LogStore;
-use crate::record::{BatchHeader, decrement_sequence};
+use ottla_record::{BatchHeader, decrement_sequence};
 
 /// The most batches that one search reads, so that an unknown sequence cannot stall the shard.
 const SEARCHED_MAX: usize = 4_096;

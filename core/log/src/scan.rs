@@ -4,8 +4,8 @@ use super::error::LogError;
 use super::producer_state::Marker;
 use super::segment::{BatchAt, Segment};
 use super::store::{LogStore, StoreError};
-use crate::crc::{CrcAlgorithm, Digest, checksum};
-use crate::record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
+use ottla_record::crc::{CrcAlgorithm, Digest, checksum};
+use ottla_record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
 
 /// Bytes held of a file while it is walked.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -220,7 +220,7 @@ pub(crate) fn checksummed_part(header: &BatchHeader) -> (CrcAlgorithm, usize) {
 
 /// Tells whether the segment continues after the damage at byte `position`, with a valid batch
 /// whose offset is at least `next_offset`. It scans every byte, so use it only on damaged logs.
-pub fn continues_after<S: LogStore>(
+pub(crate) fn continues_after<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
     position: u64,

@@ -16,7 +16,7 @@ use super::offset_index::{OFFSET_INDEX_ENTRY_SIZE, OffsetIndex};
 use super::store::{LogStore, StoreError};
 use super::time_index::{TIME_INDEX_ENTRY_SIZE, TimeIndex, TimestampOffset};
 use super::txn_index::{self, AbortedTxn};
-use crate::record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
+use ottla_record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
 
 /// Offsets of a segment are within this of its base offset, so that indexes can hold them.
 const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
@@ -77,7 +77,7 @@ impl BatchAt {
 
 /// The facts about a pending append that decide whether the segment rolls.
 #[derive(Clone, Copy, Debug)]
-pub struct RollParams {
+pub(crate) struct RollParams {
     /// Bytes to append.
     pub size: u64,
     /// The largest timestamp in the batches to append; −1 for none.
@@ -286,7 +286,7 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Tells whether the pending append must go into a new segment.
-    pub fn should_roll(&self, config: &LogConfig, append: RollParams) -> bool {
+    pub(crate) fn should_roll(&self, config: &LogConfig, append: RollParams) -> bool {
         let waited = match self.rolling_based_timestamp {
             Some(first) if append.max_timestamp >= 0 => append.max_timestamp.saturating_sub(first),
             _ => append.now_ms.saturating_sub(self.created_ms),
@@ -360,7 +360,7 @@ impl<F: Clone> Segment<F> {
 
     /// Writes the buffered index entries to their files. If the segment is `closing`, its largest
     /// timestamp is first added to the time index. Returns false if nothing was buffered.
-    pub fn write_out_indexes<S: LogStore<File = F>>(
+    pub(crate) fn write_out_indexes<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         closing: bool,
@@ -401,7 +401,7 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Returns the first batch, from `position` on, whose last offset is at least `offset`.
-    pub fn find_from<S: LogStore<File = F>>(
+    pub(crate) fn find_from<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         mut position: u64,
@@ -463,7 +463,7 @@ impl<F: Clone> Segment<F> {
     /// without splitting a batch. `start` must be such a position. The search begins at offset
     /// index entry `slot`, which must point at or before `start`. The result includes the `slot`
     /// for the next call.
-    pub fn batch_boundary<S: LogStore<File = F>>(
+    pub(crate) fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         slot: u32,
@@ -490,7 +490,10 @@ impl<F: Clone> Segment<F> {
 
     /// Scans the batches after the last index entry, and returns the offset after the last batch.
     /// This also updates the segment's newest timestamp and its count of bytes since that entry.
-    pub fn load_tail<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<i64, LogError> {
+    pub(crate) fn load_tail<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<i64, LogError> {
         Ok(self.scan_tail(store)?.next_offset)
     }
 
@@ -677,7 +680,7 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Returns the first batch, from `position` on, that has a record at or after `timestamp`.
-    pub fn find_by_timestamp<S: LogStore<File = F>>(
+    pub(crate) fn find_by_timestamp<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         mut position: u64,
@@ -694,7 +697,7 @@ impl<F: Clone> Segment<F> {
 
     /// Returns the byte position at which a search for `timestamp` starts, according to the
     /// indexes.
-    pub fn time_search_position<S: LogStore<File = F>>(
+    pub(crate) fn time_search_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         timestamp: Timestamp,
@@ -705,7 +708,7 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Reads the bytes of a batch, with its header.
-    pub fn read_batch<S: LogStore<File = F>>(
+    pub(crate) fn read_batch<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         batch: &BatchAt,
@@ -727,7 +730,7 @@ impl<F: Clone> Segment<F> {
 
     /// Appends an aborted transaction to the segment's `.txnindex` file, creating the file if
     /// needed. `ending` is an extra suffix for a new file's name, such as `.cleaned`.
-    pub fn append_aborted<S: LogStore<File = F>>(
+    pub(crate) fn append_aborted<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         dir: &str,

@@ -2,18 +2,20 @@
 //!
 //! The new segment's files are written as `.cleaned` and synced, then renamed to `.swap`. The old
 //! segments are renamed to `.deleted`, and then the new files get their plain names. The renames
-//! reach the disk in that order. Opening a log finishes a swap whose files have all reached
-//! `.swap`. A `.cleaned` file at the same or a lower offset shows that they have not, and that the
-//! old segments are all there.
+//! reach the disk in that order. Opening a log finishes a swap only once the first old segment has
+//! gone. Until then the old segments are all there, and a `.swap` file may as well be the stale
+//! leftover of an earlier copy. A `.cleaned` file at the same or a lower offset shows a swap that
+//! had just begun.
 
 use ottla_base::time::Now;
 
 use super::error::LogError;
+use super::file_list;
 use super::file_names::{self, CLEANED_SUFFIX, SNAPSHOT_SUFFIX, SWAP_SUFFIX};
 use super::log::Log;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
-use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
+use ottla_record::{BATCH_HEADER_SIZE, BatchHeader};
 
 impl<S: LogStore> Log<S> {
     /// Replaces segments with their compacted version `cleaned`, whose `.cleaned` files must be
@@ -93,29 +95,58 @@ impl<S: LogStore> Log<S> {
     }
 }
 
+/// The outcome of [`finish`].
+#[derive(Debug, Default)]
+pub(crate) struct Swaps {
+    pub has_completed: bool,
+    /// The new names of the `.log.swap` files that replace nothing.
+    pub set_aside: Vec<String>,
+}
+
 /// Completes or rolls back a segment replacement whose `.swap` files were left by an interrupted
-/// compaction, whether Ottla's or Apache Kafka's. Returns true if it completed one.
-pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
-    let names: Vec<_> = store
-        .list(dir)?
-        .into_iter()
-        .filter(|entry| !entry.is_dir)
-        .map(|entry| entry.name)
-        .collect();
+/// compaction, whether Ottla's or Apache Kafka's. A clean stop interrupts none.
+pub(crate) fn finish<S: LogStore>(
+    store: &mut S,
+    dir: &str,
+    clean_shutdown: bool,
+) -> Result<Swaps, LogError> {
+    let entries = store.list(dir)?;
+    let files = entries.iter().filter(|entry| !entry.is_dir);
+    let names = Vec::from_iter(files.map(|entry| entry.name.as_str()));
+    let has = |name: &str| names.binary_search(&name).is_ok();
     let cleaned = names
         .iter()
         .filter_map(|name| parse_base_offset(name.strip_suffix(CLEANED_SUFFIX)?))
         .min();
     let mut swaps = Vec::new();
+    let mut stale = Vec::new();
 
     for name in names.iter().filter(|name| name.ends_with(SWAP_SUFFIX)) {
         let plain = name.trim_end_matches(SWAP_SUFFIX);
-        let is_whole = parse_base_offset(plain)
-            .is_some_and(|offset| cleaned.is_none_or(|cleaned| offset < cleaned));
-        if is_whole {
-            swaps.push((name, plain));
-        } else {
+        let whole = parse_base_offset(plain)
+            .filter(|offset| cleaned.is_none_or(|cleaned| *offset < cleaned));
+        let Some(base_offset) = whole else {
             remove(store, dir, name)?;
+            continue;
+        };
+
+        // The records get their plain name first, and so an index may be left alone as `.swap`.
+        let records = file_names::with_offset(base_offset, file_names::LOG_SUFFIX);
+        let is_with_records = has(&format!("{records}{SWAP_SUFFIX}"));
+        if clean_shutdown || has(if is_with_records { &records } else { plain }) {
+            stale.push(*name);
+        } else {
+            swaps.push((name, plain));
+        }
+    }
+
+    // The records go last, or a start after a kill here would take their indexes for current.
+    stale.sort_by_key(|name| name.contains(file_names::LOG_SUFFIX));
+    let mut set_aside = Vec::new();
+    for name in stale {
+        let new_name = file_list::set_aside(store, dir, &entries, name)?;
+        if name.contains(file_names::LOG_SUFFIX) {
+            set_aside.push(new_name);
         }
     }
 
@@ -140,7 +171,10 @@ pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
     for (name, plain) in &swaps {
         store.rename(&format!("{dir}/{name}"), &format!("{dir}/{plain}"))?;
     }
-    Ok(!swaps.is_empty())
+    Ok(Swaps {
+        has_completed: !swaps.is_empty(),
+        set_aside,
+    })
 }
 
 /// Parses the base offset from the name of a segment's log, index or snapshot file. The name must

@@ -4,7 +4,7 @@ use ottla_base::time::{Instant, Now};
 
 use super::memory::MemoryStore;
 use super::*;
-use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors};
+use ottla_record::{Batch, BatchBuilder, BatchOptions, Compressors};
 
 mod crash;
 mod durability;
@@ -110,7 +110,7 @@ pub(super) fn read_bases(
         .map(|slice| store.read_slice(&slice).unwrap())
         .unwrap_or_default();
     assert_eq!(bytes.len() as u64, data.size);
-    crate::record::batches(&bytes)
+    ottla_record::batches(&bytes)
         .map(|batch| batch.unwrap().base_offset)
         .collect()
 }

@@ -21,7 +21,7 @@ pub struct TimestampOffset {
 
 /// A segment's `.timeindex` file, which maps timestamps to offsets.
 #[derive(Clone, Debug)]
-pub struct TimeIndex<F> {
+pub(crate) struct TimeIndex<F> {
     base_offset: i64,
     entries: IndexFile<F, TIME_INDEX_ENTRY_SIZE>,
     last: TimestampOffset,
@@ -29,7 +29,7 @@ pub struct TimeIndex<F> {
 
 impl<F: Clone> TimeIndex<F> {
     /// Opens an index over a file of `len` bytes, without checking its entries.
-    pub fn open<S: LogStore<File = F>>(
+    pub(crate) fn open<S: LogStore<File = F>>(
         store: &mut S,
         file: F,
         base_offset: i64,
@@ -48,24 +48,24 @@ impl<F: Clone> TimeIndex<F> {
         Ok(index)
     }
 
-    pub fn file(&self) -> &F {
+    pub(crate) fn file(&self) -> &F {
         self.entries.file()
     }
 
     /// Returns the number of entries, including buffered ones.
-    pub fn entries(&self) -> u32 {
+    pub(crate) fn entries(&self) -> u32 {
         self.entries.entries()
     }
 
     /// Returns the last entry; its timestamp is −1 if the index is empty.
-    pub fn last(&self) -> TimestampOffset {
+    pub(crate) fn last(&self) -> TimestampOffset {
         self.last
     }
 
     /// Tells whether the index has room for at most one more entry within `segment.index.bytes`.
     /// That last entry is reserved for the largest timestamp, which is added when the segment is
     /// closed.
-    pub fn is_full(&self, segment_index_bytes: u64) -> bool {
+    pub(crate) fn is_full(&self, segment_index_bytes: u64) -> bool {
         u64::from(self.entries()).saturating_add(1)
             >= segment_index_bytes
                 .checked_div(TIME_INDEX_ENTRY_SIZE as u64)
@@ -74,12 +74,15 @@ impl<F: Clone> TimeIndex<F> {
 
     /// Writes the buffered entries to the file if the buffer is full, so that the next
     /// [`TimeIndex::push`] needs no I/O.
-    pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn reserve<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<(), StoreError> {
         self.entries.reserve(store)
     }
 
     /// Adds an entry if its timestamp is newer than the last one's.
-    pub fn push(&mut self, entry: TimestampOffset) {
+    pub(crate) fn push(&mut self, entry: TimestampOffset) {
         let Ok(relative) = u32::try_from(entry.offset.saturating_sub(self.base_offset)) else {
             return;
         };
@@ -96,12 +99,15 @@ impl<F: Clone> TimeIndex<F> {
     }
 
     /// Writes the buffered entries to the file. Returns false if there were none.
-    pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
+    pub(crate) fn write_out<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+    ) -> Result<bool, StoreError> {
         self.entries.write_out(store)
     }
 
     /// Returns the entry at `slot`, counted from 0; `None` past the end.
-    pub fn entry<S: LogStore<File = F>>(
+    pub(crate) fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         slot: u32,
@@ -113,7 +119,7 @@ impl<F: Clone> TimeIndex<F> {
     }
 
     /// Returns the last entry at or before `timestamp`; (−1, base offset) if there is none.
-    pub fn lookup<S: LogStore<File = F>>(
+    pub(crate) fn lookup<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         timestamp: i64,
@@ -132,7 +138,7 @@ impl<F: Clone> TimeIndex<F> {
     }
 
     /// Tells whether timestamps strictly increase from entry to entry, and offsets never decrease.
-    pub fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
+    pub(crate) fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.rises(store, |before, after| {
             let before = self.parse(*before);
             let after = self.parse(*after);
@@ -141,7 +147,7 @@ impl<F: Clone> TimeIndex<F> {
     }
 
     /// Removes all entries from the index, even if its file is corrupt.
-    pub fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
+    pub(crate) fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         self.entries.clear(store)?;
         self.last = TimestampOffset {
             timestamp: -1,
@@ -151,7 +157,7 @@ impl<F: Clone> TimeIndex<F> {
     }
 
     /// Drops the entries from `offset` on.
-    pub fn truncate_to<S: LogStore<File = F>>(
+    pub(crate) fn truncate_to<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         offset: i64,

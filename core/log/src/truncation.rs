@@ -2,8 +2,8 @@
 
 use std::io::IoSlice;
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
+use ottla_planted::Mutation;
 
 use super::error::LogError;
 use super::file_names::{LOG_SUFFIX, with_offset};

@@ -79,7 +79,10 @@ pub fn read_all<S: LogStore>(
 /// therefore be updated as single entries are added or removed.
 pub(crate) fn checksum(entries: &[AbortedTxn]) -> u32 {
     let of_entry = |entry: &AbortedTxn| {
-        crate::crc::checksum(crate::crc::CrcAlgorithm::Crc32Iscsi, &entry.to_array())
+        ottla_record::crc::checksum(
+            ottla_record::crc::CrcAlgorithm::Crc32Iscsi,
+            &entry.to_array(),
+        )
     };
     entries
         .iter()

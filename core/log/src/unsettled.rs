@@ -21,7 +21,7 @@ pub(crate) struct UnsettledMarker {
 
 impl UnsettledMarker {
     /// Returns the marker that has this file name, if it is one.
-    pub fn from_name(name: &str, checkpointed: i64) -> Option<Self> {
+    pub(crate) fn from_name(name: &str, checkpointed: i64) -> Option<Self> {
         let recovery_point = match name.strip_prefix(UNSETTLED_FILE)? {
             "" => None,
             rest => Some(rest.strip_prefix('_')?.parse().ok()?),

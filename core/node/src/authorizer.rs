@@ -10,7 +10,8 @@ use ottla_auth::subnet;
 use ottla_protocol::ErrorCode;
 
 use crate::config::BrokerConfig;
-pub use crate::config::authorizer::{Authorizer, KEYS};
+pub(crate) use crate::config::authorizer::Authorizer;
+pub use crate::config::authorizer::KEYS;
 use crate::metadata::acls::{Acl, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD, named};
 use crate::metadata::{FeaturesImage, MetadataImage};
 use crate::request::RequestContext;
@@ -170,7 +171,7 @@ impl Access<'_> {
 
     /// Tells whether the ACLs let the client write to any topic name at all, whether or not such a
     /// topic exists. That is enough to authorise an idempotent producer (KIP-679).
-    pub fn may_write_some_topic(self) -> bool {
+    pub(crate) fn may_write_some_topic(self) -> bool {
         // Kafka tries this name first, which finds `allow.everyone.if.no.acl.found`.
         let any = Resource::Topic("hardcode");
         let (topic, _) = any.type_and_name();

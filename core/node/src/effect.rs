@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_client::network::LinkEffect;
 use ottla_log::LogStore;
-use ottla_log::record::compression::Compressors;
 pub use ottla_log::store::{SyncOutcome, SyncTarget};
+use ottla_record::compression::Compressors;
 
 use crate::close_cause::CloseCause;
 use crate::loggers::LevelChange;

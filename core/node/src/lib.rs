@@ -3,6 +3,7 @@
 //! [`broker::Node`] builds them, and [`machine`] says how a shell drives them.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 pub mod authorizer;
 pub mod broker;
@@ -11,6 +12,7 @@ pub mod config;
 pub mod controller;
 pub mod coordinator;
 pub mod effect;
+pub mod feed;
 pub mod incidents;
 pub mod loggers;
 pub mod metadata;
@@ -24,6 +26,7 @@ mod replicated_log;
 pub mod replication;
 pub mod request;
 pub mod security;
+pub mod trace;
 pub mod zookeeper;
 
 pub use broker::machine;

@@ -14,7 +14,7 @@ pub struct Windows {
 /// A measurement of a recent rate, such as bytes per second, kept as totals over several time
 /// windows. Each window starts when its first value is recorded.
 #[derive(Clone, Debug, Default)]
-pub struct Rate {
+pub(crate) struct Rate {
     windows: Vec<Window>,
     current: usize,
 }
@@ -40,7 +40,7 @@ impl Windows {
 
     /// Returns the total length of all rate windows in ms, which is how long recorded usage counts
     /// towards the rate.
-    pub fn span_ms(self) -> i64 {
+    pub(crate) fn span_ms(self) -> i64 {
         self.size_ms
             .saturating_mul(i64::try_from(self.count).unwrap_or(i64::MAX))
     }
@@ -65,7 +65,7 @@ impl Window {
 
 impl Rate {
     /// Records usage. A negative amount takes back usage that was recorded earlier.
-    pub fn record(&mut self, windows: Windows, now: Instant, used: f64) {
+    pub(crate) fn record(&mut self, windows: Windows, now: Instant, used: f64) {
         let is_over = |window: &Window| now.ms_since(window.since) >= windows.size_ms;
         match self.windows.get(self.current) {
             None => self.windows.push(Window::starting_at(now)),
@@ -88,7 +88,7 @@ impl Rate {
 
     /// Returns the wait in ms until the mean rate falls to `limit` per second; 0 if it is within
     /// the limit.
-    pub fn throttle_ms(&mut self, windows: Windows, now: Instant, limit: f64) -> i64 {
+    pub(crate) fn throttle_ms(&mut self, windows: Windows, now: Instant, limit: f64) -> i64 {
         for window in &mut self.windows {
             if now.ms_since(window.last) >= windows.span_ms() {
                 *window = Window::starting_at(now);
@@ -121,7 +121,7 @@ impl Rate {
     }
 
     /// Tells whether nothing was recorded recently enough to count towards the rate.
-    pub fn is_idle(&self, windows: Windows, now: Instant) -> bool {
+    pub(crate) fn is_idle(&self, windows: Windows, now: Instant) -> bool {
         self.windows
             .iter()
             .all(|window| now.ms_since(window.last) >= windows.span_ms())

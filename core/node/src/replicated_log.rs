@@ -6,9 +6,9 @@ use bytes::Bytes;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Now, Timestamp};
-use ottla_log::record::{BatchBuilder, BatchView, Compressors};
 use ottla_log::{AppendBatch, LogError, LogStore, StoreError};
 use ottla_protocol::ErrorCode;
+use ottla_record::{BatchBuilder, BatchView, Compressors};
 
 use crate::coordinator::{Append, Appended, Coordinator, Runtime, Token};
 use crate::effect::Cx;
@@ -24,7 +24,7 @@ const REPLAY_BYTES: u64 = 8 << 20;
 
 /// The operations that a state machine needs to keep its records in a Raft log: encoding them as
 /// batches, and replaying batches into its state.
-pub trait LogFormat: Coordinator {
+pub(crate) trait LogFormat: Coordinator {
     /// Chooses the versions of the records that are written.
     type Version: Copy;
 
@@ -49,7 +49,7 @@ pub trait LogFormat: Coordinator {
 /// The result of replaying a part of the log: the records applied, the next offset and the last
 /// batch's timestamp.
 #[derive(Debug)]
-pub struct Replayed<R> {
+pub(crate) struct Replayed<R> {
     pub records: Vec<R>,
     pub next_offset: i64,
     /// The timestamp of the last batch.
@@ -62,7 +62,7 @@ pub struct Replayed<R> {
 /// calls [`ReplicatedLog::lead`] and [`ReplicatedLog::resign`] when the leader changes, and
 /// [`ReplicatedLog::commit`] when the high watermark advances.
 #[derive(Clone, Debug)]
-pub struct ReplicatedLog<S: LogStore, C: LogFormat> {
+pub(crate) struct ReplicatedLog<S: LogStore, C: LogFormat> {
     quorum: Quorum<S>,
     role: Role<C>,
     /// The requests that await the quorum's response, with their tokens and versions.
@@ -98,12 +98,12 @@ struct Leader<C: LogFormat> {
 /// The result of appending a coordinator's records to the Raft log: the effects to carry out, and
 /// any storage error that ended the append early.
 #[derive(Debug)]
-pub struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
+pub(crate) struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
 
 impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
     /// Creates a replica of a Raft-replicated log, initially as a follower. `state` must be the
     /// result of applying all records below `next_offset`.
-    pub fn new(quorum: Quorum<S>, state: C::State, next_offset: i64, now: Now) -> Self {
+    pub(crate) fn new(quorum: Quorum<S>, state: C::State, next_offset: i64, now: Now) -> Self {
         let role = Role::Follower { state, next_offset };
         Self {
             quorum,
@@ -115,7 +115,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
     }
 
     /// Returns this node's Raft state machine, which replicates the log.
-    pub fn quorum(&self) -> &Quorum<S> {
+    pub(crate) fn quorum(&self) -> &Quorum<S> {
         &self.quorum
     }
 
@@ -126,7 +126,11 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
     }
 
     /// Passes an event to the Raft quorum, and returns the effects to carry out.
-    pub fn handle<M>(&mut self, cx: &mut Cx<'_, S, M>, event: QuorumEvent) -> Vec<QuorumEffect<S>> {
+    pub(crate) fn handle<M>(
+        &mut self,
+        cx: &mut Cx<'_, S, M>,
+        event: QuorumEvent,
+    ) -> Vec<QuorumEffect<S>> {
         let mut effects = Vec::new();
         let planted = cx.traces.planted();
         self.quorum.handle(
@@ -143,7 +147,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Turns an incoming Raft request into an event for the quorum. `token` identifies where to
     /// reply, and is kept with the API `version` until the response is ready.
-    pub fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
+    pub(crate) fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
         let from = RequestId(self.next_request);
         self.next_request = self.next_request.saturating_add(1);
         self.asked.insert(from, (token, version));
@@ -156,17 +160,17 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Stops tracking an incoming quorum request, and returns what is needed to answer it: its
     /// reply token and API version.
-    pub fn take_asker(&mut self, id: RequestId) -> Option<(Token, i16)> {
+    pub(crate) fn take_asker(&mut self, id: RequestId) -> Option<(Token, i16)> {
         self.asked.remove(&id)
     }
 
     /// Returns the epoch in which this replica leads, or `None` on a follower.
-    pub fn leader_epoch(&self) -> Option<i32> {
+    pub(crate) fn leader_epoch(&self) -> Option<i32> {
         self.leader().map(|leader| leader.epoch)
     }
 
     /// Tells whether this replica is the leader of the log's quorum.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.leader().is_some()
     }
 
@@ -181,12 +185,12 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Returns the runtime of the state machine, such as the controller, that writes this Raft log.
     /// Returns `None` unless this replica is the leader.
-    pub fn runtime(&self) -> Option<&Runtime<C>> {
+    pub(crate) fn runtime(&self) -> Option<&Runtime<C>> {
         self.leader().map(|leader| &leader.runtime)
     }
 
     /// Returns the coordinator's runtime; `None` unless this replica leads.
-    pub fn runtime_mut(&mut self) -> Option<&mut Runtime<C>> {
+    pub(crate) fn runtime_mut(&mut self) -> Option<&mut Runtime<C>> {
         if let Role::Leader(leader) = &mut self.role {
             Some(&mut leader.runtime)
         } else {
@@ -196,7 +200,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Returns the state built from this Raft log's committed records, such as the cluster metadata
     /// or the znode tree.
-    pub fn committed(&self) -> &C::State {
+    pub(crate) fn committed(&self) -> &C::State {
         match &self.role {
             Role::Leader(leader) => leader.runtime.committed(),
             Role::Follower { state, .. } => state,
@@ -205,7 +209,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Returns the offset after the last record applied to the committed state. On the leader, this
     /// is the high watermark.
-    pub fn committed_end(&self) -> i64 {
+    pub(crate) fn committed_end(&self) -> i64 {
         match &self.role {
             Role::Leader(_) => self.quorum.high_watermark().unwrap_or(0),
             Role::Follower { next_offset, .. } => *next_offset,
@@ -213,14 +217,14 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
     }
 
     /// Returns the latest state, which on a leader includes its uncommitted writes.
-    pub fn tip(&self) -> &C::State {
+    pub(crate) fn tip(&self) -> &C::State {
         self.runtime().map_or(self.committed(), Runtime::tip)
     }
 
     /// Makes this replica the log's leader in `epoch`. `coordinator` is the state machine that
     /// turns requests into records; it starts from the committed state. The whole log must have
     /// been replayed.
-    pub fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
+    pub(crate) fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
         let runtime = Runtime::loaded(coordinator, self.committed().clone(), now, rng);
         let leader = Leader {
             epoch,
@@ -233,7 +237,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Turns this leader into a follower, discarding its uncommitted state. Returns a
     /// `NOT_CONTROLLER` response for each request that was waiting for a commit.
-    pub fn resign(&mut self, now: Now) -> Vec<(Token, C::Response)> {
+    pub(crate) fn resign(&mut self, now: Now) -> Vec<(Token, C::Response)> {
         let Some(runtime) = self.runtime_mut() else {
             return Vec::new();
         };
@@ -244,14 +248,14 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Becomes a follower whose `state` covers the records below `next_offset`, as after a
     /// snapshot.
-    pub fn follow(&mut self, state: C::State, next_offset: i64) {
+    pub(crate) fn follow(&mut self, state: C::State, next_offset: i64) {
         self.role = Role::Follower { state, next_offset };
     }
 
     /// Calls `decide` with the coordinator and an appender that writes records to the log in format
     /// `version`. Returns the resulting Raft effects and any storage error. Does nothing unless
     /// this replica is the leader.
-    pub fn decide<M>(
+    pub(crate) fn decide<M>(
         &mut self,
         cx: &mut Cx<'_, S, M>,
         version: C::Version,
@@ -285,7 +289,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
     }
 
     /// Takes the responses that are ready to be sent.
-    pub fn take_ready(&mut self) -> Vec<(Token, C::Response)> {
+    pub(crate) fn take_ready(&mut self) -> Vec<(Token, C::Response)> {
         self.runtime_mut()
             .map(Runtime::take_ready)
             .unwrap_or_default()
@@ -293,7 +297,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Applies the records below `high_watermark` to the committed state. Returns the newly
     /// committed ones.
-    pub fn commit<M>(
+    pub(crate) fn commit<M>(
         &mut self,
         cx: &mut Cx<'_, S, M>,
         high_watermark: i64,
@@ -333,7 +337,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Returns the latest state, including uncommitted writes. The caller has then seen those
     /// writes, so [`ReplicatedLog::commit`] will not return their records when they commit.
-    pub fn take_tip(&mut self) -> &C::State {
+    pub(crate) fn take_tip(&mut self) -> &C::State {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted.clear();
         }
@@ -342,7 +346,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 
     /// Prepares a snapshot of the log below `end_offset`. Returns its id, and a `Checkpoint` that
     /// has the header's data, such as the voters, but no records yet.
-    pub fn checkpoint(&self, end_offset: i64) -> Option<(SnapshotId, Checkpoint)> {
+    pub(crate) fn checkpoint(&self, end_offset: i64) -> Option<(SnapshotId, Checkpoint)> {
         let id = self.quorum.log().snapshot_id(end_offset)?;
         let voters = self.quorum.log().voters();
         let kraft_version =
@@ -367,13 +371,13 @@ impl<S: LogStore> Written<S> {
     /// Treats a partly failed write to the replicated log as an error, for records that the node
     /// cannot continue without. If all were written, returns the Raft effects that the caller must
     /// carry out.
-    pub fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
+    pub(crate) fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         self.1.map_or(Ok(self.0), Err)
     }
 
     /// Returns the Raft effects of this log write, or its storage error. A full disk is not
     /// returned as an error: it fails only the request, since space may be freed later.
-    pub fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
+    pub(crate) fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         Self(
             self.0,
             self.1
@@ -385,7 +389,7 @@ impl<S: LogStore> Written<S> {
 
 /// The adapter through which a coordinator's runtime appends records to a Raft log, either the
 /// metadata log or the znode log.
-pub struct Appender<'a, S: LogStore, C: LogFormat> {
+pub(crate) struct Appender<'a, S: LogStore, C: LogFormat> {
     cx: QuorumCx<'a, S>,
     quorum: &'a mut Quorum<S>,
     epoch: i32,
@@ -397,7 +401,7 @@ pub struct Appender<'a, S: LogStore, C: LogFormat> {
 impl<S: LogStore, C: LogFormat> Appender<'_, S, C> {
     /// Raises `kraft.version` by having the quorum append its control records, if all voters
     /// support that version.
-    pub fn upgrade(&mut self, kraft_version: i16) {
+    pub(crate) fn upgrade(&mut self, kraft_version: i16) {
         if let Err(error) = self.quorum.upgrade(&mut self.cx, kraft_version) {
             self.failure = Some(match error {
                 QuorumError::Log(error) => error,

@@ -6,12 +6,12 @@ use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 
 /// An event's time and sequence number. Events of one instant happen in the order of scheduling.
-pub type Place = (Instant, u64);
+pub(crate) type Place = (Instant, u64);
 
 /// The simulation's queue of future events. Events due at the same time run in the order in which
 /// they were first scheduled, even if a fault has since delayed them.
 #[derive(Clone, Debug)]
-pub struct Agenda<E> {
+pub(crate) struct Agenda<E> {
     events: BTreeMap<Place, E>,
     next_number: u64,
     /// The time of the last event taken, and the number of earlier events at that same time.
@@ -20,7 +20,7 @@ pub struct Agenda<E> {
 
 impl<E> Agenda<E> {
     /// Creates an empty queue of scheduled simulation events.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             events: BTreeMap::new(),
             next_number: 0,
@@ -29,7 +29,7 @@ impl<E> Agenda<E> {
     }
 
     /// Schedules an event, and returns its key in the queue.
-    pub fn plan(&mut self, at: Instant, event: E) -> Place {
+    pub(crate) fn plan(&mut self, at: Instant, event: E) -> Place {
         let place = (at, self.next_number);
         self.next_number += 1;
         self.events.insert(place, event);
@@ -37,7 +37,7 @@ impl<E> Agenda<E> {
     }
 
     /// Removes the first event, unless it comes after `until`.
-    pub fn take_due(&mut self, until: Instant) -> Option<(Place, E)> {
+    pub(crate) fn take_due(&mut self, until: Instant) -> Option<(Place, E)> {
         let first = self
             .events
             .first_entry()
@@ -54,7 +54,7 @@ impl<E> Agenda<E> {
 
     /// Returns how many events have been dequeued since simulated time last advanced. A very large
     /// count reveals a state machine that keeps waking itself.
-    pub fn taken_at_once(&self) -> u32 {
+    pub(crate) fn taken_at_once(&self) -> u32 {
         self.last.1
     }
 }
@@ -75,20 +75,20 @@ impl<E> DerefMut for Agenda<E> {
 
 /// A running 64-bit FNV-1a hash, which gives the same result on every platform.
 #[derive(Clone, Copy, Debug)]
-pub struct Digest(pub u64);
+pub(crate) struct Digest(pub u64);
 
 impl Digest {
-    pub const EMPTY: Self = Self(0xcbf2_9ce4_8422_2325);
+    pub(crate) const EMPTY: Self = Self(0xcbf2_9ce4_8422_2325);
 
     /// Mixes `bytes` into the running FNV-1a hash.
-    pub fn add(&mut self, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.0 = bytes.iter().fold(self.0, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
         });
     }
 
     /// Hashes a single byte string.
-    pub fn of(bytes: &[u8]) -> u64 {
+    pub(crate) fn of(bytes: &[u8]) -> u64 {
         let mut digest = Self::EMPTY;
         digest.add(bytes);
         digest.0

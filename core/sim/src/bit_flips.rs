@@ -1,8 +1,8 @@
 //! Chooses the byte of a stored batch in which a simulation flips a bit.
 
 use bytes::Bytes;
-use ottla_log::record::batches;
 use ottla_log::{LogStore, file_names};
+use ottla_record::batches;
 
 use super::SimDisk;
 

@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use ottla_base::ids::{ConnectionId, LogDirId};
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::{TraceEvent, Traces};
 use ottla_client::network::{LinkEvent, LinkId};
 use ottla_log::LogStore;
-use ottla_log::record::Compressors;
 use ottla_node::broker::node::{linked, synced};
 use ottla_node::broker::{ConnectionEvent, Message, Node, Peer};
 use ottla_node::config::zookeeper::ZOOKEEPER_LISTENER;
 use ottla_node::config::{BrokerConfig, Listener};
 use ottla_node::controller::ControllerEvent;
 use ottla_node::machine::{Cx, Effect, Effects, LinkOwner, SyncCompletion, SyncOutcome};
+use ottla_node::trace::{TraceEvent, Traces};
 use ottla_node::zookeeper::ZooKeeperEvent;
+use ottla_planted::{Mutation, Planted};
+use ottla_record::Compressors;
 
 /// Returns the address of the configured ZooKeeper listener, if any.
 fn zookeeper(config: &BrokerConfig) -> Option<(&str, u16)> {
@@ -230,7 +230,7 @@ impl<S: LogStore + Clone> Host<S> {
     /// Returns the name of the listener on `port`, if it accepts connections now. A controller
     /// listener does so once the node has started up, and a broker listener only once the cluster
     /// has also admitted the broker.
-    pub fn admits(&mut self, port: u16) -> Option<&str> {
+    pub(crate) fn admits(&mut self, port: u16) -> Option<&str> {
         if !self.is_open() {
             return None;
         }
@@ -308,7 +308,7 @@ impl<S: LogStore + Clone> Host<S> {
 
     /// Returns a clone of the running broker and its disk, with every partition log opened.
     /// Checkers can inspect the clone without affecting the simulation.
-    pub fn all_open(&self) -> Option<(Node<S>, S)> {
+    pub(crate) fn all_open(&self) -> Option<(Node<S>, S)> {
         let mut node = self.node.clone()?;
         let mut store = self.store.clone();
         let mut effects = Effects::default();

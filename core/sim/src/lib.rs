@@ -6,6 +6,7 @@
 //! original.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 mod agenda;
 mod bit_flips;
@@ -25,7 +26,8 @@ mod settings;
 mod tests;
 pub mod world;
 
-pub use disk::{Disk, DiskFile, DiskOp, SimDisk, Trouble};
+pub use disk::{Disk, SimDisk};
+use disk::{DiskFile, DiskOp, Trouble};
 pub use host::Host;
 pub use network::Network;
 pub use ottla_log::sim_disk::Losses;

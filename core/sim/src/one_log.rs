@@ -2,16 +2,16 @@
 //! deletions, with crashes in the middle of each. After each opening, all state that the log
 //! derives from its records is checked against the records themselves.
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_log::producer_state::AppendOrigin;
-use ottla_log::record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker, batches};
 use ottla_log::{
     AppendBatch, FetchIsolation, FlushPlan, FlushScope, Log, LogConfig, LogError, LogStore, OpenLog,
 };
 use ottla_node::machine::{SyncOutcome, SyncTarget};
+use ottla_planted::{Mutation, Planted};
+use ottla_record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker, batches};
 
 use super::bit_flips::find_batch;
 use super::{DiskOp, SimDisk};

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_node::broker::QuotasEvent;
@@ -14,6 +13,7 @@ use ottla_node::config::BrokerConfig;
 use ottla_node::controller::ControllerResponse;
 use ottla_node::machine::{Chunk, Effect, SyncOutcome};
 use ottla_node::request::envelope::seal;
+use ottla_planted::Planted;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{

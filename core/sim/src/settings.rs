@@ -6,11 +6,11 @@ use ottla_base::rng::Rng;
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 
 /// The number of partitions of each topic.
-pub const PARTITIONS: i32 = 3;
+pub(crate) const PARTITIONS: i32 = 3;
 /// The groups that read all topics, and how many members each has.
-pub const GROUPS: [(&str, usize); 2] = [("readers", 2), ("auditors", 1)];
+pub(crate) const GROUPS: [(&str, usize); 2] = [("readers", 2), ("auditors", 1)];
 /// The group whose member is static (`group.instance.id`), so its replacement is the same member.
-pub const STATIC_GROUP: &str = "auditors";
+pub(crate) const STATIC_GROUP: &str = "auditors";
 
 /// Builds a simulated broker's configuration from the shared settings, the log
 /// `directories` and the extra settings `more`.
@@ -19,7 +19,7 @@ pub fn configured(
     directories: &[&str],
     more: &[(&str, String)],
 ) -> Arc<BrokerConfig> {
-    const SETTINGS: [(&str, &str); 18] = [
+    const SETTINGS: [(&str, &str); 19] = [
         ("offsets.topic.num.partitions", "3"),
         ("num.partitions", "3"),
         ("group.consumer.heartbeat.interval.ms", "700"),
@@ -37,6 +37,7 @@ pub fn configured(
         ("log.cleaner.backoff.ms", "400"),
         ("log.cleaner.io.buffer.size", "4096"),
         ("ottla.log.reserve.bytes", "16000"),
+        ("ottla.log.sync", "none"),
         ("ottla.shards", "2"),
     ];
 

@@ -11,8 +11,8 @@ use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerRecord, Delivery, LinkEffect,
     MembershipConfig, Producer, ProducerConfig, ProducerRecord, SessionConfig, Target,
 };
-use ottla_log::record::Compressors;
 use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_record::Compressors;
 
 use super::{ProcessId, Program, ProgramEvent, SimDisk, World, WorldConfig};
 

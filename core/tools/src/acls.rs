@@ -164,7 +164,7 @@ struct List {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
     let mut options = MANUAL.parse_with_output_option(arguments)?;
     options.set_zookeeper(

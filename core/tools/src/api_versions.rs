@@ -45,7 +45,7 @@ impl BrokerApiVersions {
 }
 
 /// Parses the arguments of `kafka-broker-api-versions` and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let options = MANUAL.read(arguments, |message| {
         let stderr = Refusal::new("UnrecognizedOptionException", message).complaint();
         Exit {

@@ -4,21 +4,21 @@ mod standard;
 
 use std::fmt::Write as _;
 
-use ottla_base::json::Json;
 use ottla_base::time::Instant;
 use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
-use ottla_client::health::{BrokerHealth, NO_QUORUM};
+use ottla_client::health::{BrokerHealth, NO_QUORUM, Waiting};
 use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use serde_json::{Value, json};
 
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
-use super::json_output::{self, OUTPUT, null, object, string, word};
+use super::json_output::{self, OUTPUT};
 use super::options::{self, OptionSpec, Options, flag, value};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
@@ -86,7 +86,11 @@ enum Fallback {
 
 /// Parses the arguments and starts the command `name`: `status`, `remove`, `replicas` or
 /// `kafka-remove-brokers`.
-pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(
+    name: &str,
+    arguments: &[String],
+    environment: &Environment,
+) -> Result<Runner, Exit> {
     let (usage, own): (_, &[_]) = match name {
         "status" => (
             "ottla status\nSays whether the cluster is balanced, moving or blocked, and why.",
@@ -212,11 +216,7 @@ impl Steps for BalancerTool {
             for response in replies.iter().filter_map(|reply| reply.decode().ok()) {
                 BrokerHealth::add_to(&mut report, &response);
             }
-            cx.output.stdout += &if self.is_json {
-                format!("{}\n", to_json(&report, &self.versions))
-            } else {
-                headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions)
-            };
+            cx.output.stdout += &printed(&report, &self.versions, self.is_json);
             return Ok(Next::Exit(i32::from(lacks_quorum(&report))));
         }
 
@@ -380,6 +380,29 @@ impl BalancerTool {
     }
 }
 
+/// Returns the outcome of `ottla status` with `arguments` at a node that is `waiting` for its
+/// quorum; `None` if the command should wait on.
+pub fn status_of_waiting(arguments: &[String], waiting: &Waiting) -> Option<Exit> {
+    let options = Options::parse(&[&COMMON[..], &STATUS], arguments).ok()?;
+    let report = Report::parse(&waiting.report)?;
+    let versions = NodeVersions::parse(&waiting.report);
+    let is_over = !options.has("wait") && waiting.waited_ms >= ELECTION_WAIT_MS.unsigned_abs();
+    is_over.then(|| Exit {
+        stdout: printed(&report, &versions, json_output::is_wanted(&options)),
+        stderr: String::new(),
+        code: 1,
+    })
+}
+
+/// Formats the report as `ottla status` prints it.
+fn printed(report: &Report, versions: &NodeVersions, is_json: bool) -> String {
+    match &report.nodes[..] {
+        _ if is_json => format!("{}\n", to_json(report, versions)),
+        [] => headline(report) + &reasons(report),
+        nodes => headline(report) + &reasons(report) + &table(nodes, versions),
+    }
+}
+
 fn lacks_quorum(report: &Report) -> bool {
     report.reasons.iter().any(|(cause, _)| cause == NO_QUORUM)
 }
@@ -450,30 +473,28 @@ fn table(nodes: &[Node], versions: &NodeVersions) -> String {
 }
 
 /// Converts the balancer's status report to JSON, adding each node's software version.
-fn to_json(report: &Report, versions: &NodeVersions) -> Json {
-    let reasons = report
-        .reasons
-        .iter()
-        .map(|(cause, message)| object([("cause", string(cause)), ("message", string(message))]));
+fn to_json(report: &Report, versions: &NodeVersions) -> Value {
+    let reasons = report.reasons.iter();
+    let reasons = reasons.map(|(cause, message)| json!({"cause": cause, "message": message}));
     let nodes = report.nodes.iter().map(|node| {
-        object([
-            ("id", word(node.id)),
-            ("state", string(&node.state)),
-            ("voter", word(!node.voter.is_empty())),
-            ("replicas", word(node.replicas)),
-            ("leaders", word(node.leaders)),
-            ("address", string(address(node))),
-            ("version", versions.of(node.id).map_or_else(null, string)),
-        ])
+        json!({
+            "id": node.id,
+            "state": node.state,
+            "voter": !node.voter.is_empty(),
+            "replicas": node.replicas,
+            "leaders": node.leaders,
+            "address": address(node),
+            "version": versions.of(node.id),
+        })
     });
-    object([
-        ("cluster_id", string(&report.cluster_id)),
-        ("state", string(report.state.name())),
-        ("moves", word(report.moves)),
-        ("bytes_left", word(report.bytes_left)),
-        ("reasons", Json::List(reasons.collect())),
-        ("nodes", Json::List(nodes.collect())),
-    ])
+    json!({
+        "cluster_id": report.cluster_id,
+        "state": report.state.name(),
+        "moves": report.moves,
+        "bytes_left": report.bytes_left,
+        "reasons": Vec::from_iter(reasons),
+        "nodes": Vec::from_iter(nodes),
+    })
 }
 
 /// Returns the node's broker address, or its voter address if it has none.

@@ -32,8 +32,8 @@ mod segment;
 )]
 mod tests;
 
-use ottla_log::record::Compressors;
 use ottla_log::{LogStore, ReadOnly};
+use ottla_record::Compressors;
 
 use self::log_dir::LogDir;
 use self::metadata::Metadata;

@@ -25,7 +25,10 @@ impl Environment {
 }
 
 /// Builds the session settings from an administrative tool's options.
-pub fn admin_session(options: &Options, environment: &Environment) -> Result<SessionConfig, Exit> {
+pub(crate) fn admin_session(
+    options: &Options,
+    environment: &Environment,
+) -> Result<SessionConfig, Exit> {
     let properties = Properties::gather(options, environment, &["command-config"], &[]);
     let session = properties.and_then(|properties| properties.session(CLIENT_ID));
     let session = session.map_err(|sentence| Exit::error(&sentence))?;
@@ -165,7 +168,7 @@ impl Properties {
 
     /// Returns the protocol that `group.protocol` selects: classic or consumer (KIP-848). As in
     /// Kafka, settings that apply only to the other protocol are rejected.
-    pub fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
+    pub(crate) fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
         self.0.group_protocol(rng)
     }
 
@@ -182,8 +185,8 @@ impl Properties {
 #[cfg(test)]
 mod tests {
     use ottla_client::AutoOffsetReset;
-    use ottla_log::record::CompressionType;
-    use ottla_node::config::text;
+    use ottla_record::CompressionType;
+    use ottla_text::encoding;
 
     use super::*;
 
@@ -212,7 +215,7 @@ mod tests {
 
     #[test]
     fn complaints_name_file_line_and_key() {
-        let not_text = text::of_bytes(b"# \xc7\xd1\nclient.id=a\ngroup.id=\xc7\xd1\n");
+        let not_text = encoding::decode(b"# \xc7\xd1\nclient.id=a\ngroup.id=\xc7\xd1\n");
         for (text, key) in [
             ("\n\nrequest.timeout.ms=20s", "request.timeout.ms"),
             ("\n\nacks=2", "acks"),
@@ -231,7 +234,7 @@ mod tests {
         }
 
         assert!(
-            of_file(&text::of_bytes(b"# \xc7\xd1\nunused=\xc7\xd1"))
+            of_file(&encoding::decode(b"# \xc7\xd1\nunused=\xc7\xd1"))
                 .unwrap()
                 .consumer("c")
                 .is_ok()

@@ -55,7 +55,7 @@ enum ClientMetrics {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,

@@ -110,7 +110,7 @@ enum ClusterTool {
 }
 
 /// Parses the arguments of `kafka-cluster`, and starts that tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, mut options) = GRAMMAR
         .read(arguments)
         .map_err(|misread| misread.exit(GRAMMAR.name, 1))?;

@@ -1,8 +1,9 @@
 //! Converts JSON values to the expected types, with the error messages of Kafka's tools.
 
-use ottla_base::json::Json;
-use ottla_node::config::text as encoding;
 use ottla_protocol::Str;
+use ottla_text::encoding;
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::failure::Refusal;
 
@@ -13,7 +14,7 @@ fn mapping_error(sentence: String) -> Refusal {
 
 /// Parses a JSON file given to a tool, such as a reassignment plan. An error names the file and the
 /// position in it.
-pub fn plan(path: &str, text: &str) -> Result<Json, Refusal> {
+pub(crate) fn plan(path: &str, text: &str) -> Result<Value, Refusal> {
     const SENTENCE: &str = "The input string is not a valid JSON";
     let refused = |why: String| {
         Refusal::new(
@@ -24,19 +25,21 @@ pub fn plan(path: &str, text: &str) -> Result<Json, Refusal> {
 
     if let Some((line, _)) = (1..)
         .zip(text.lines())
-        .find(|(_, line)| encoding::has_stand_ins(line))
+        .find(|(_, line)| encoding::is_garbled(line))
     {
         return Err(refused(format!(
             "{line}: it is not UTF-8: save the file as UTF-8"
         )));
     }
-    Json::first_of(text).map_err(|unread| refused(unread.to_string()))
+    // Like Kafka's tools, it ignores what follows the first value.
+    Value::deserialize(&mut serde_json::Deserializer::from_str(text))
+        .map_err(|error| refused(format!(" {error}")))
 }
 
 /// Returns the value unchanged if it is an object, and fails otherwise.
-pub fn object(value: &Json) -> Result<&Json, Refusal> {
+pub(crate) fn object(value: &Value) -> Result<&Value, Refusal> {
     match value {
-        Json::Object(_) => Ok(value),
+        Value::Object(_) => Ok(value),
         other => Err(mapping_error(format!(
             "Expected JSON object, received {other}"
         ))),
@@ -44,9 +47,9 @@ pub fn object(value: &Json) -> Result<&Json, Refusal> {
 }
 
 /// Returns the items of an array, and fails for other values.
-pub fn array(value: &Json) -> Result<&[Json], Refusal> {
+pub(crate) fn array(value: &Value) -> Result<&[Value], Refusal> {
     match value {
-        Json::List(items) => Ok(items),
+        Value::Array(items) => Ok(items),
         other => Err(mapping_error(format!(
             "Expected JSON array, received {other}"
         ))),
@@ -54,16 +57,16 @@ pub fn array(value: &Json) -> Result<&[Json], Refusal> {
 }
 
 /// Returns a required field of an object.
-pub fn field<'j>(value: &'j Json, name: &str) -> Result<&'j Json, Refusal> {
+pub(crate) fn field<'j>(value: &'j Value, name: &str) -> Result<&'j Value, Refusal> {
     object(value)?
         .get(name)
         .ok_or_else(|| mapping_error(format!("No such field exists: `{name}`")))
 }
 
 /// Returns the text of a string, and fails for other values.
-pub fn text(value: &Json) -> Result<Str, Refusal> {
+pub(crate) fn text(value: &Value) -> Result<Str, Refusal> {
     match value {
-        Json::Text(text) => Ok(text.as_str().into()),
+        Value::String(text) => Ok(text.as_str().into()),
         other => Err(mapping_error(format!(
             "Expected `String` value, received {other}"
         ))),
@@ -71,17 +74,15 @@ pub fn text(value: &Json) -> Result<Str, Refusal> {
 }
 
 /// Parses a number. `name` is the Java name of its type, for the error message.
-pub fn number<N: std::str::FromStr>(value: &Json, name: &str) -> Result<N, Refusal> {
-    let read = if let Json::Word(word) = value {
-        word.parse().ok()
-    } else {
-        None
-    };
+pub(crate) fn number<N: std::str::FromStr>(value: &Value, name: &str) -> Result<N, Refusal> {
+    let read = value
+        .as_number()
+        .and_then(|number| number.to_string().parse().ok());
     read.ok_or_else(|| mapping_error(format!("Expected `{name}` value, received {value}")))
 }
 
 /// Checks that the `version` field of a tool's JSON input is 1 or absent.
-pub fn check_version(plan: &Json) -> Result<(), Refusal> {
+pub(crate) fn check_version(plan: &Value) -> Result<(), Refusal> {
     let version: i32 = object(plan)?
         .get("version")
         .map_or(Ok(1), |version| number(version, "Integer"))?;

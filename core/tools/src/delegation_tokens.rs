@@ -120,7 +120,7 @@ enum Action {
 }
 
 /// Parses the arguments of `kafka-delegation-tokens` and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let options = MANUAL.read(arguments, |message| MANUAL.usage(&message))?;
     let chosen = options.only(&ACTIONS.map(|(name, ..)| name));
     let Some((name, needed, excluded)) =

@@ -1,5 +1,6 @@
 //! `kafka-delete-records`: advances the log start offsets of partitions.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_client::{Destination, Reply};
@@ -14,7 +15,7 @@ use super::client_config::admin_session;
 use super::decode_json::{self, field, number, text as text_of};
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, value};
-use super::partitions::{ByLeader, TopicPartition, ask_metadata, by_leader};
+use super::partitions::{ByLeader, ask_metadata, by_leader};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -44,7 +45,7 @@ struct DeleteRecords {
 }
 
 /// Parses the arguments of `kafka-delete-records` and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let failed = |refusal: Refusal| Exit {
         stdout: String::new(),
         stderr: refusal.complaint(),
@@ -91,7 +92,7 @@ fn offsets(path: &str, text: &str) -> Result<BTreeMap<TopicPartition, i64>, Refu
 
     for partition in decode_json::array(partitions)? {
         let topic = text_of(field(partition, "topic")?)?;
-        let place = (
+        let place = TopicPartition::new(
             topic,
             number::<i32>(field(partition, "partition")?, "Integer")?,
         );
@@ -99,7 +100,7 @@ fn offsets(path: &str, text: &str) -> Result<BTreeMap<TopicPartition, i64>, Refu
             .insert(place.clone(), number(field(partition, "offset")?, "Long")?)
             .is_some()
         {
-            duplicates.push(format!("{}-{}", place.0, place.1));
+            duplicates.push(place.to_string());
         }
     }
 
@@ -122,7 +123,7 @@ impl Steps for DeleteRecords {
             let mut topics: Vec<Str> = self
                 .offsets
                 .keys()
-                .map(|(topic, _)| topic.clone())
+                .map(|TopicPartition { topic, .. }| topic.clone())
                 .collect();
             topics.dedup();
             return ask_metadata(now, admin, Some(&mut topics.into_iter()));
@@ -135,10 +136,10 @@ impl Steps for DeleteRecords {
                     continue;
                 };
                 let partition = DeleteRecordsPartition {
-                    partition_index: place.1,
+                    partition_index: place.partition,
                     offset: *offset,
                 };
-                topics.entry(&place.0).or_default().push(partition);
+                topics.entry(&place.topic).or_default().push(partition);
             }
 
             let topics = topics.into_iter();
@@ -165,8 +166,12 @@ impl Steps for DeleteRecords {
                 return Ok(Next::Again);
             };
             let answer: MetadataResponse = reply.decode()?;
-            let wanted =
-                |topic: &Str, partition| self.offsets.contains_key(&(topic.clone(), partition));
+            let wanted = |topic: &Str, partition| {
+                self.offsets.contains_key(&TopicPartition {
+                    topic: topic.clone(),
+                    partition,
+                })
+            };
             let found = by_leader(&answer, wanted);
             let count = |leaders: &ByLeader| leaders.values().map(Vec::len).sum::<usize>();
 
@@ -223,13 +228,16 @@ mod tests {
         let read = offsets("f", good).unwrap();
         assert_eq!(
             read.into_iter().collect::<Vec<_>>(),
-            [(("t".into(), 0), 2), (("t".into(), 1), -1)]
+            [
+                (TopicPartition::new("t", 0), 2),
+                (TopicPartition::new("t", 1), -1)
+            ]
         );
 
         let refused = [
             (
                 "{nope",
-                "The input string is not a valid JSON: f:1:2: Unexpected character ('n' (code 110))",
+                "The input string is not a valid JSON: f: key must be a string at line 1 column 2",
             ),
             (r#"{"version":1}"#, "Missing partitions field"),
             (

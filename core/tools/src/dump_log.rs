@@ -26,10 +26,10 @@ mod tests;
 
 use std::fmt;
 
-use ottla_log::record::{Compressors, RecordError};
 use ottla_log::txn_index::TXN_INDEX_ENTRY_SIZE;
 use ottla_log::{AbortedTxn, LogStore, ReadOnly, StoreError, producer_snapshot};
 use ottla_node::quorum::checkpoint::SnapshotId;
+use ottla_record::{Compressors, RecordError};
 
 use self::complaints::Mismatches;
 use self::decoder::{Decoder, Plain};

@@ -20,7 +20,7 @@ pub struct Refusal {
 impl Refusal {
     /// Creates a tool error that is printed as a plain message, without the Java exception class
     /// that Kafka's tools often show.
-    pub fn terse(message: impl Into<String>) -> Self {
+    pub(crate) fn terse(message: impl Into<String>) -> Self {
         Self {
             class: String::new(),
             message: message.into(),
@@ -29,7 +29,7 @@ impl Refusal {
 
     /// Wraps a Kafka error in an `ExecutionException`, so that it prints as it does in Kafka's Java
     /// tools. Other errors are unchanged.
-    pub fn executed(self) -> Self {
+    pub(crate) fn executed(self) -> Self {
         if !self.class.starts_with(ERRORS) {
             return self;
         }

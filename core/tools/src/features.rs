@@ -127,7 +127,7 @@ struct Update {
 }
 
 /// Parses the arguments and starts the tool. Commands that need no cluster exit at once.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let unread = |error: String| Exit {
         stdout: String::new(),
         stderr: format!("Command line error: {error}. Type --help for help."),
@@ -291,7 +291,7 @@ fn version_mapping(options: &Options) -> OutputResult {
 
 /// Formats the output of `kafka-features version-mapping`: a Kafka release's `metadata.version` and
 /// default feature levels, one per line.
-pub fn mapping(release: &str) -> Result<String, String> {
+pub(crate) fn mapping(release: &str) -> Result<String, String> {
     let version = metadata_version(release)?;
     let mut text = format!("metadata.version={version} ({release})\n");
     for (feature, ..) in DEFAULTS {
@@ -324,7 +324,7 @@ fn dependencies_of(feature: &str) -> Result<String, String> {
 /// Formats the text that says which other features `name` requires at `level`. An unknown feature
 /// or `metadata.version` level gives `Err(Some(message))`. An unknown level of any other feature
 /// gives `Err(None)`, leaving the message to the caller.
-pub fn requirements(name: &str, level: i16) -> Result<String, Option<String>> {
+pub(crate) fn requirements(name: &str, level: i16) -> Result<String, Option<String>> {
     let release = |level: i16| {
         releases()
             .find(|(other, _)| *other == level)

@@ -1,5 +1,6 @@
 //! `kafka-get-offsets`: the offsets of partitions at a time.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_client::Reply;
 use ottla_protocol::messages::MetadataResponse;
@@ -82,7 +83,7 @@ enum PartitionSelection {
 }
 
 /// Parses the arguments of `kafka-get-offsets` and starts it.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let occurred = |refusal: &Refusal| Exit {
         stdout: String::new(),
         stderr: format!("Error occurred: {}", refusal.complaint()),
@@ -274,7 +275,7 @@ impl Steps for GetOffsets {
         }
 
         let mut lines = Vec::new();
-        for ((topic, partition), offset) in offsets {
+        for (TopicPartition { topic, partition }, offset) in offsets {
             match offset {
                 Ok(offset) if offset >= 0 => {
                     lines.push((

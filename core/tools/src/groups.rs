@@ -48,7 +48,7 @@ struct Groups {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let wrong = |message: &str| MANUAL.usage(message);
     if arguments.is_empty() {
         return Err(wrong("Missing required option(s) [bootstrap-server]"));
@@ -115,7 +115,7 @@ impl Groups {
 
 /// Decodes ListGroups responses into one `[id, type, protocol type, state]` row for each group.
 /// Returns `None` while a coordinator is loading or unavailable.
-pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
+pub(crate) fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
     let mut groups = Vec::new();
     for reply in replies {
         let answer: ListGroupsResponse = reply.decode()?;
@@ -141,7 +141,9 @@ pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
 }
 
 /// Returns the coordinator's address and node id, or `None` if the request must be retried.
-pub fn coordinator(answer: &FindCoordinatorResponse) -> Result<Option<(Target, i32)>, Refusal> {
+pub(crate) fn coordinator(
+    answer: &FindCoordinatorResponse,
+) -> Result<Option<(Target, i32)>, Refusal> {
     let found = |port| {
         (
             Target {
@@ -159,7 +161,7 @@ pub fn coordinator(answer: &FindCoordinatorResponse) -> Result<Option<(Target, i
 }
 
 /// Asks every broker for the groups that it coordinates.
-pub fn ask_groups(now: Instant, admin: &mut Admin) {
+pub(crate) fn ask_groups(now: Instant, admin: &mut Admin) {
     for broker in admin.brokers() {
         admin.ask(
             now,

@@ -1,19 +1,19 @@
 //! `kafka-leader-election`, which triggers preferred or unclean leader elections, and its
 //! predecessor `kafka-preferred-replica-election`.
 
-use ottla_base::json::Json;
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_client::Reply;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ElectLeadersResponse;
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use ottla_protocol::{ErrorCode, Str};
+use serde_json::Value;
 
 use super::admin::{Admin, ClusterRequirement};
 use super::client_config::{admin, admin_session};
 use super::decode_json::{self, array, field, number, object, text};
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, Options, ZOOKEEPER, flag, value};
-use super::partitions::TopicPartition;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -64,7 +64,10 @@ const OLD_MANUAL: Manual = Manual {
 static OLD_SPECS: [OptionSpec; 4] = [SPECS[0], BOOTSTRAP, SPECS[5], ZOOKEEPER];
 
 /// Parses the arguments of `kafka-preferred-replica-election` and starts the tool.
-pub fn start_preferred(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start_preferred(
+    arguments: &[String],
+    environment: &Environment,
+) -> Result<Runner, Exit> {
     let mut options = OLD_MANUAL.read(arguments, |message| OLD_MANUAL.usage(&message))?;
     options
         .require(&[BOOTSTRAP.name])
@@ -94,7 +97,7 @@ pub fn start_preferred(arguments: &[String], environment: &Environment) -> Resul
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let failed = |refusal: Refusal| Exit {
         stdout: String::new(),
         stderr: refusal.complaint(),
@@ -171,7 +174,7 @@ fn parse_options(options: &Options, environment: &Environment) -> Result<LeaderE
     let partition: Option<i32> = options.number("partition").map_err(unread)?;
     let partitions = match (options.value("path-to-json-file"), options.value("topic")) {
         (Some(path), _) => Some(read_partitions(path, environment)?),
-        (None, Some(topic)) => Some(vec![(Str::from(topic), partition.unwrap_or(-1))]),
+        (None, Some(topic)) => Some(vec![TopicPartition::new(topic, partition.unwrap_or(-1))]),
         (None, None) => None,
     };
 
@@ -211,7 +214,7 @@ fn read_partitions(path: &str, environment: &Environment) -> Result<Vec<TopicPar
     let mut twice: Vec<String> = partitions
         .windows(2)
         .filter(|pair| pair[0] == pair[1])
-        .map(|pair| format!("{}-{}", pair[0].0, pair[0].1))
+        .map(|pair| format!("{}-{}", pair[0].topic, pair[0].partition))
         .collect();
     twice.dedup();
 
@@ -225,18 +228,18 @@ fn read_partitions(path: &str, environment: &Environment) -> Result<Vec<TopicPar
 }
 
 /// Reads the `topic` and `partition` fields of an entry in the election's JSON file.
-fn partition(item: &Json) -> Result<TopicPartition, Refusal> {
-    Ok((
-        text(field(item, "topic")?)?,
-        number(field(item, "partition")?, "Integer")?,
-    ))
+fn partition(item: &Value) -> Result<TopicPartition, Refusal> {
+    Ok(TopicPartition {
+        topic: text(field(item, "topic")?)?,
+        partition: number(field(item, "partition")?, "Integer")?,
+    })
 }
 
 impl Steps for LeaderElection {
     fn ask(&mut self, now: Instant, admin: &mut Admin) {
         let topic_partitions = self.partitions.as_ref().map(|partitions| {
             let mut topics: Vec<TopicPartitions> = Vec::new();
-            for (topic, partition) in partitions {
+            for TopicPartition { topic, partition } in partitions {
                 match topics.last_mut().filter(|last| last.topic == *topic) {
                     Some(last) => last.partitions.push(*partition),
                     None => {

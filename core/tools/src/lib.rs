@@ -5,6 +5,7 @@
 //! of standard input, and prints its output until it has an exit code.
 
 #![forbid(unsafe_code)]
+#![warn(unreachable_pub)]
 
 mod acls;
 pub mod admin;
@@ -51,15 +52,15 @@ mod zookeeper_shell;
 use std::fmt::Debug;
 
 pub use balancer::COMMANDS as BALANCER_COMMANDS;
+pub use balancer::status_of_waiting;
 pub use check::{CHECK, Check};
 pub use console_consumer::FIRST_READ_MAX;
 pub use dump_log::{DUMP_LOG, DumpLent, DumpLog};
 pub use metadata_quorum::{meta_properties, metadata_directory};
-pub use ottla_base::json;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, Target};
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 pub use rewrite::Rewrite;
 pub use storage::STORAGE;
 
@@ -111,7 +112,7 @@ pub enum ToolEvent {
     /// An event on one of the tool's connections.
     Link(LinkEvent),
     /// A line was typed or piped in.
-    Line(String),
+    Line(bytes::Bytes),
     /// The input has ended.
     EndOfInput,
     /// Ctrl-C.
@@ -123,10 +124,21 @@ pub enum ToolEvent {
 /// The text that a command-line tool has written for standard output and standard error.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
+    /// Printed records, which may be no text. They go to standard output before `stdout`.
+    pub records: Vec<u8>,
     /// For standard output, line ends included.
     pub stdout: String,
     /// For standard error, line ends included.
     pub stderr: String,
+}
+
+impl Output {
+    /// Turns the printed records into text, for a terminal that takes no other bytes.
+    pub fn decode_records(&mut self) {
+        if !self.records.is_empty() {
+            self.stdout += &String::from_utf8_lossy(&std::mem::take(&mut self.records));
+        }
+    }
 }
 
 /// The context in which a command-line tool handles an event: the current time, the compression
@@ -151,9 +163,8 @@ pub struct Environment {
     pub current_directory: String,
     /// The most records that a producer may have awaiting delivery, if memory is scarce.
     pub waiting_max: Option<usize>,
-    /// Input and output may hold bytes that are not UTF-8, which are encoded by
-    /// [`ottla_node::config::text`].
-    pub takes_bytes: bool,
+    /// The bytes of the files that are no text, which a load test may send as they are.
+    pub binary_files: ottla_base::tree::BTreeMap<String, bytes::Bytes>,
 }
 
 /// A running Kafka command-line tool, such as `kafka-topics` or `kafka-console-consumer`.

@@ -1,11 +1,11 @@
 //! `kafka-log-dirs`: prints the contents of brokers' log directories as JSON.
 
-use ottla_base::json::quoted;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use serde_json::json;
 
 use super::admin::Admin;
 use super::client_config::admin_session;
@@ -46,7 +46,7 @@ struct LogDirs {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let failed = |refusal: Refusal| Exit {
         stdout: String::new(),
         stderr: refusal.complaint(),
@@ -97,7 +97,7 @@ impl LogDirs {
         let mut partitions = Vec::new();
         for topic in directory.topics.iter().filter(|topic| wanted(&topic.name)) {
             for partition in &topic.partitions {
-                let place = quoted(&format!("{}-{}", topic.name, partition.partition_index));
+                let place = json!(format!("{}-{}", topic.name, partition.partition_index));
                 let size = partition.partition_size;
                 let lag = partition.offset_lag;
                 let is_future = partition.is_future_key;
@@ -108,11 +108,11 @@ impl LogDirs {
         }
 
         let error = match ErrorCode::of(directory.error_code) {
-            ErrorCode::None => "null".to_owned(),
-            error => quoted(&Refusal::new(&class(error), "").class),
+            ErrorCode::None => json!(null),
+            error => json!(Refusal::new(&class(error), "").class),
         };
         let partitions = partitions.join(",");
-        let place = quoted(&directory.log_dir);
+        let place = json!(directory.log_dir);
         format!("{{\"partitions\":[{partitions}],\"error\":{error},\"logDir\":{place}}}")
     }
 }

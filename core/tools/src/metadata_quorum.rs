@@ -3,7 +3,6 @@
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_client::Reply;
-use ottla_node::config::parse_properties;
 use ottla_protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,
@@ -16,6 +15,7 @@ use ottla_protocol::messages::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_text::properties::parse_properties;
 
 use super::admin::Admin;
 use super::client_config::admin_session;
@@ -117,7 +117,7 @@ struct Voter {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, options) = GRAMMAR
         .read(arguments)
         .map_err(|misread| misread.exit(GRAMMAR.name, 0))?;

@@ -197,7 +197,7 @@ impl Options {
 
 /// A tool's description and options, for parsing and for the help.
 #[derive(Clone, Copy, Debug)]
-pub struct Manual {
+pub(crate) struct Manual {
     /// The tool's purpose, in the words that Kafka's tool prints before its help.
     pub about: &'static str,
     /// The tool's options, apart from the common ones.
@@ -208,7 +208,7 @@ impl Manual {
     /// Parses a tool's command line. Returns an `Exit`, with the text to print, for `--help`,
     /// `--version`, no arguments or invalid ones. For invalid arguments, the callback `unread`
     /// builds that `Exit` from the error message.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         arguments: &[String],
         unread: impl Fn(String) -> Exit,
@@ -249,13 +249,13 @@ impl Manual {
     }
 
     /// Builds the exit for a usage error: the message, then the help.
-    pub fn usage(&self, message: &str) -> Exit {
+    pub(crate) fn usage(&self, message: &str) -> Exit {
         Exit::usage(&[self.specs, &COMMON], message)
     }
 }
 
 /// Derives a `--bootstrap-server` list of `host:port` addresses from a `zookeeper.connect` string.
-pub fn servers_behind(connect: &str) -> String {
+pub(crate) fn servers_behind(connect: &str) -> String {
     let (servers, fallback) = zookeeper_addresses(connect);
     let servers = servers.into_iter().chain(fallback);
     servers
@@ -290,7 +290,7 @@ pub const ZOOKEEPER: OptionSpec = value(
 );
 
 /// The `--broker-list` option, which some tools accept in place of `--bootstrap-server`.
-pub const BROKER_LIST: OptionSpec = value(
+pub(crate) const BROKER_LIST: OptionSpec = value(
     "broker-list",
     "host:port",
     "In the place of --bootstrap-server.",
@@ -355,7 +355,7 @@ pub fn help(specs: &[&[OptionSpec]]) -> String {
 }
 
 /// Parses a UUID in base 64. Errors have Java's wording.
-pub fn parsed_id(text: &str) -> Result<Uuid, String> {
+pub(crate) fn parsed_id(text: &str) -> Result<Uuid, String> {
     text.parse().map_err(|_| invalid_uuid_message(text))
 }
 

@@ -1,5 +1,6 @@
 //! Looks up partitions' locations and offsets.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_client::{Destination, Failure, Reply};
@@ -11,9 +12,6 @@ use ottla_protocol::messages::{ListOffsetsResponse, MetadataResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::admin::Admin;
-
-/// A topic name and a partition index.
-pub type TopicPartition = (Str, i32);
 
 /// ListOffsets' timestamp for the end of a partition.
 pub const LATEST: i64 = -1;
@@ -42,7 +40,7 @@ pub fn ask_metadata(
 pub type ByLeader = BTreeMap<i32, Vec<TopicPartition>>;
 
 /// Groups the wanted partitions by leader. Returns `None` if one of them has no leader.
-pub fn by_leader(
+pub(crate) fn by_leader(
     answer: &MetadataResponse,
     wanted: impl Fn(&Str, i32) -> bool,
 ) -> Option<ByLeader> {
@@ -62,7 +60,10 @@ pub fn by_leader(
             leaders
                 .entry(partition.leader_id)
                 .or_default()
-                .push((name.clone(), partition.partition_index));
+                .push(TopicPartition {
+                    topic: name.clone(),
+                    partition: partition.partition_index,
+                });
         }
     }
     Some(leaders)
@@ -72,7 +73,11 @@ pub fn by_leader(
 pub fn ask_offsets(now: Instant, admin: &mut Admin, leaders: &ByLeader, timestamp: i64) {
     for (leader, partitions) in leaders {
         let mut topics: BTreeMap<&Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (topic, partition_index) in partitions {
+        for TopicPartition {
+            topic,
+            partition: partition_index,
+        } in partitions
+        {
             let partition_index = *partition_index;
             let partition = ListOffsetsPartition {
                 partition_index,
@@ -111,7 +116,10 @@ pub fn offsets(
                     ErrorCode::None => Ok(partition.offset),
                     error => Err(error),
                 };
-                offsets.insert((name.clone(), partition.partition_index), offset);
+                offsets.insert(
+                    TopicPartition::new(name.clone(), partition.partition_index),
+                    offset,
+                );
             }
         }
     }

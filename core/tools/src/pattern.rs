@@ -6,7 +6,7 @@ use ottla_pattern::JavaPattern;
 
 /// A filter for topic names.
 #[derive(Clone)]
-pub struct Pattern {
+pub(crate) struct Pattern {
     /// The pattern as the user wrote it.
     text: Option<String>,
     kind: Kind,
@@ -22,7 +22,7 @@ enum Kind {
 
 impl Pattern {
     /// Returns the pattern that matches every name.
-    pub fn any() -> Self {
+    pub(crate) fn any() -> Self {
         Self {
             text: None,
             kind: Kind::Any,
@@ -30,7 +30,7 @@ impl Pattern {
     }
 
     /// Returns the pattern that matches exactly this name.
-    pub fn literal(name: &str) -> Self {
+    pub(crate) fn literal(name: &str) -> Self {
         Self {
             text: Some(name.to_owned()),
             kind: Kind::Literal,
@@ -39,7 +39,7 @@ impl Pattern {
 
     /// Parses a regular expression that must match the whole name. Commas separate alternatives,
     /// and surrounding quotes are dropped.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let cleaned = text.trim().replace(',', "|").replace(' ', "");
         let cleaned = cleaned
             .trim_start_matches(['"', '\''])
@@ -53,12 +53,12 @@ impl Pattern {
     }
 
     /// Returns the regular expression as the user wrote it, or `None` if the user gave none.
-    pub fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         self.text.as_deref()
     }
 
     /// Returns whether a name matches. It does not if the backtracking limit is exceeded.
-    pub fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         match &self.kind {
             Kind::Any => true,
             Kind::Literal => self.text.as_deref() == Some(name),

@@ -1,5 +1,6 @@
 //! The tools' reader: finds the topics to read, then runs a consumer.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{
     Consumer, ConsumerConfig, GroupProtocol, LinkEffect, LinkEvent, Session, Topics,
@@ -14,7 +15,7 @@ const LOOK_AGAIN_MS: i64 = 1_000;
 
 /// The topics or partitions to read.
 #[derive(Clone, Debug)]
-pub enum Source {
+pub(crate) enum Source {
     Topic(Str),
     Matching(Pattern),
     /// A partition from an offset; −2 is the earliest, −1 the latest.
@@ -24,7 +25,7 @@ pub enum Source {
 /// A tool's consumer of one topic, one partition or all topics that match a pattern. With a
 /// pattern, consuming starts once a topic matches.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     config: ConsumerConfig,
     protocol: GroupProtocol,
     phase: Phase,
@@ -42,7 +43,7 @@ enum Phase {
 
 impl Reader {
     /// Creates a reader of `source` with these consumer settings.
-    pub fn new(config: ConsumerConfig, protocol: GroupProtocol, source: &Source) -> Self {
+    pub(crate) fn new(config: ConsumerConfig, protocol: GroupProtocol, source: &Source) -> Self {
         let mut following = None;
         let phase = match source {
             Source::Topic(topic) => Phase::Consuming(
@@ -50,7 +51,8 @@ impl Reader {
                     .with_protocol(protocol.clone()),
             ),
             Source::Partition(topic, partition, from) => {
-                let partitions = vec![((topic.clone(), *partition), Some(*from))];
+                let partitions =
+                    vec![(TopicPartition::new(topic.clone(), *partition), Some(*from))];
                 Phase::Consuming(Consumer::assign(config.clone(), partitions))
             }
             Source::Matching(pattern) => {
@@ -71,7 +73,7 @@ impl Reader {
 
     /// Passes a network event, if any, to the consumer, and updates which topics match the reader's
     /// pattern.
-    pub fn handle(&mut self, cx: &ToolCx<'_>, event: Option<LinkEvent>) {
+    pub(crate) fn handle(&mut self, cx: &ToolCx<'_>, event: Option<LinkEvent>) {
         match (event, &mut self.phase) {
             (Some(event), Phase::Looking(session)) => session.handle(cx.now.monotonic, event),
             (Some(event), Phase::Consuming(consumer)) => {
@@ -125,7 +127,7 @@ impl Reader {
     }
 
     /// Returns the tool's consumer, or `None` while no topic matches its pattern yet.
-    pub fn consumer(&mut self) -> Option<&mut Consumer> {
+    pub(crate) fn consumer(&mut self) -> Option<&mut Consumer> {
         match &mut self.phase {
             Phase::Looking(_) => None,
             Phase::Consuming(consumer) => Some(consumer),
@@ -133,7 +135,7 @@ impl Reader {
     }
 
     /// Returns the next offset of each assigned partition whose position is known.
-    pub fn positions(&self) -> Vec<((Str, i32), i64)> {
+    pub(crate) fn positions(&self) -> Vec<(TopicPartition, i64)> {
         let Phase::Consuming(consumer) = &self.phase else {
             return Vec::new();
         };
@@ -145,14 +147,14 @@ impl Reader {
 
     /// Lets the reader's Kafka consumer do the work that is due, once it is consuming. Call it
     /// after polling for records.
-    pub fn tick(&mut self, cx: &ToolCx<'_>) {
+    pub(crate) fn tick(&mut self, cx: &ToolCx<'_>) {
         if let Phase::Consuming(consumer) = &mut self.phase {
             consumer.tick(cx.now, cx.compressors);
         }
     }
 
     /// Returns whether the consumer has finished closing, or was never created.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         match &self.phase {
             Phase::Looking(_) => true,
             Phase::Consuming(consumer) => consumer.is_closed(),
@@ -168,12 +170,12 @@ impl Reader {
     }
 
     /// Closes the reader's connections.
-    pub fn hang_up(&mut self) {
+    pub(crate) fn hang_up(&mut self) {
         self.session().network().close();
     }
 
     /// Returns the time of the next tick that the reader needs.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.phase {
             Phase::Looking(session) => session.deadline(),
             Phase::Consuming(consumer) => consumer.deadline(),
@@ -182,7 +184,7 @@ impl Reader {
 
     /// Takes the network operations, such as connecting and sending, that the caller must perform
     /// for the reader.
-    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.session().take_effects()
     }
 }

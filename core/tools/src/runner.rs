@@ -130,7 +130,7 @@ impl Runner {
     }
 
     /// Sets a greeting that is printed before the tool's own output.
-    pub fn greets(mut self, greeting: Output) -> Self {
+    pub(crate) fn greets(mut self, greeting: Output) -> Self {
         self.greeting = greeting;
         self
     }
@@ -146,7 +146,10 @@ impl Runner {
             ToolEvent::Link(event) => self.admin.take(now, Some(event)),
             ToolEvent::Tick => self.admin.take(now, None),
             ToolEvent::Interrupt => self.admin.exit(130),
-            ToolEvent::Line(line) if self.hears() => self.typed.push_back(line),
+            ToolEvent::Line(line) if self.hears() => {
+                self.typed
+                    .push_back(String::from_utf8_lossy(&line).into_owned());
+            }
             ToolEvent::Line(_) => {}
             ToolEvent::EndOfInput => self.is_at_end = true,
         }
@@ -197,7 +200,7 @@ impl Runner {
     }
 
     /// Returns whether the tool reads standard input.
-    pub fn hears(&self) -> bool {
+    pub(crate) fn hears(&self) -> bool {
         self.steps.hears()
     }
 

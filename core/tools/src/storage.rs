@@ -5,13 +5,14 @@ use std::fmt::Display;
 
 use ottla_base::rng::Rng;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
-use ottla_node::config::{BrokerConfig, parse_properties};
+use ottla_node::config::BrokerConfig;
 use ottla_node::metadata::MetadataVersion;
 use ottla_node::metadata::version::releases;
 use ottla_node::quorum::format::initial_voter;
 use ottla_node::quorum::{FirstVoters, FormatError, FormatOptions, log_dirs};
 use ottla_node::security::first_user::FirstUser;
 use ottla_protocol::Uuid;
+use ottla_text::properties::parse_properties;
 
 use super::Exit;
 use super::features::{mapping, requirements};

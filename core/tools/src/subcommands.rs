@@ -7,7 +7,7 @@ use super::options::{OptionSpec, Options, Takes, value};
 /// The command-line syntax of a tool in the style of argparse4j: its global options and its
 /// subcommands.
 #[derive(Clone, Copy, Debug)]
-pub struct Grammar {
+pub(crate) struct Grammar {
     pub name: &'static str,
     pub about: &'static str,
     /// The options that come before the command.
@@ -22,7 +22,7 @@ pub struct Grammar {
 /// The definition of a command-line tool's subcommand: its name, help text, options and their
 /// constraints.
 #[derive(Clone, Copy, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     pub name: &'static str,
     pub help: &'static str,
     pub options: &'static [OptionSpec],
@@ -36,7 +36,7 @@ pub struct Command {
 /// The type that a command-line option's value must have: an integer, a long, a double, or one of a
 /// list of integers.
 #[derive(Clone, Copy, Debug)]
-pub enum Typed {
+pub(crate) enum Typed {
     Integer,
     Long,
     Double,
@@ -67,7 +67,7 @@ impl Typed {
 }
 
 /// The two alternative options that name the cluster.
-pub const CLUSTER: [OptionSpec; 2] = [
+pub(crate) const CLUSTER: [OptionSpec; 2] = [
     value(
         "bootstrap-server",
         "host:port",
@@ -83,7 +83,7 @@ pub const CLUSTER: [OptionSpec; 2] = [
 /// The reason why a command line is not run: a parse error or a request for help. It carries the
 /// usage text to print.
 #[derive(Debug)]
-pub struct Misread {
+pub(crate) struct Misread {
     /// Printed before the error, or as the help.
     pub usage: String,
     /// The error; `None` if help was requested.
@@ -92,7 +92,10 @@ pub struct Misread {
 
 impl Grammar {
     /// Parses the arguments into the command and all options.
-    pub fn read(&self, arguments: &[String]) -> Result<(&'static Command, Options), Misread> {
+    pub(crate) fn read(
+        &self,
+        arguments: &[String],
+    ) -> Result<(&'static Command, Options), Misread> {
         let mut options = Options::default();
         let mut command = self
             .commands
@@ -261,7 +264,7 @@ impl Grammar {
 
     /// Builds a failed exit that prints the subcommand's usage and `error`, for a mistake in the
     /// arguments that is found after parsing.
-    pub fn refuse(&self, command: &Command, error: &str) -> Exit {
+    pub(crate) fn refuse(&self, command: &Command, error: &str) -> Exit {
         Misread {
             usage: self.usage(Some(command)),
             error: Some(error.to_owned()),
@@ -405,7 +408,7 @@ impl Grammar {
 impl Misread {
     /// Turns an argument error or a request for help into the output and exit code of the tool
     /// `name`. An error gives the usage and the message, with code 1. Help exits with `help_code`.
-    pub fn exit(self, name: &str, help_code: i32) -> Exit {
+    pub(crate) fn exit(self, name: &str, help_code: i32) -> Exit {
         match self.error {
             None => Exit {
                 stdout: self.usage,

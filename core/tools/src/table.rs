@@ -2,7 +2,7 @@
 
 /// The width rule of a column in a tool's text table: fitted to its cells, fixed, or unpadded.
 #[derive(Clone, Copy, Debug)]
-pub enum Column {
+pub(crate) enum Column {
     /// As wide as its widest cell below the header, and at least this wide.
     AtLeast(usize),
     /// Always this wide; a longer cell overflows.
@@ -12,7 +12,7 @@ pub enum Column {
 }
 
 /// Formats a table whose first row is the header, with one space between columns.
-pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
+pub(crate) fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
     let widths = layout.iter().enumerate().map(|(at, column)| match column {
         Column::AtLeast(least) => {
             let cells = rows.iter().skip(1).filter_map(|row| row.get(at));
@@ -42,7 +42,7 @@ pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
 
 /// Formats a text table about one group, adding a first column, `GROUP`, with its id. Each entry of
 /// `heads` describes another column as `(title, layout, verbose_only)`.
-pub fn of_group<const N: usize>(
+pub(crate) fn of_group<const N: usize>(
     group: &str,
     heads: [(&str, Column, bool); N],
     rows: impl IntoIterator<Item = [String; N]>,
@@ -71,12 +71,12 @@ pub fn of_group<const N: usize>(
 }
 
 /// Formats a value, or a dash if it is missing.
-pub fn or_dash(value: Option<impl ToString>) -> String {
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Capitalizes a word's first letter, as in the names of states and types.
-pub fn capitalized(word: &str) -> String {
+pub(crate) fn capitalized(word: &str) -> String {
     let mut letters = word.chars();
     letters
         .next()
@@ -85,7 +85,7 @@ pub fn capitalized(word: &str) -> String {
 }
 
 /// Formats a table in which each cell is padded to its column's width and followed by a tab.
-pub fn tabbed(rows: &[Vec<String>]) -> String {
+pub(crate) fn tabbed(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let cells = |at: usize| rows.iter().filter_map(move |row| row.get(at));
     let widths: Vec<usize> = (0..columns)

@@ -30,7 +30,7 @@ const CONNECTED: &str = "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:No
 
 /// The state machine of `zookeeper-shell`: a session and its input.
 #[derive(Clone, Debug)]
-pub struct ZooKeeperShell {
+pub(crate) struct ZooKeeperShell {
     connect: String,
     /// The servers that have not been tried yet.
     servers: VecDeque<Target>,
@@ -64,7 +64,7 @@ enum Phase {
 
 impl ZooKeeperShell {
     /// Parses `HOST:PORT [command …]`. Without a command, the shell reads commands line by line.
-    pub fn start(arguments: &[String]) -> Result<Self, Exit> {
+    pub(crate) fn start(arguments: &[String]) -> Result<Self, Exit> {
         let Some((connect, command)) = arguments.split_first() else {
             return Err(Exit::error(
                 "USAGE: zookeeper-shell.sh zookeeper_host:port[/path] [args...]",
@@ -303,7 +303,10 @@ impl Machine for ZooKeeperShell {
         let now = cx.now.monotonic;
         match event {
             ToolEvent::Interrupt => return self.exit(130),
-            ToolEvent::Line(line) => self.typed.push_back(line),
+            ToolEvent::Line(line) => {
+                self.typed
+                    .push_back(String::from_utf8_lossy(&line).into_owned());
+            }
             ToolEvent::EndOfInput => self.is_at_end = true,
             ToolEvent::Link(event) => self.handle_link_event(cx, event),
             ToolEvent::Tick if self.link == LinkId(0) => {

@@ -136,8 +136,8 @@ impl From<std::io::Error> for Error {
     }
 }
 
-impl From<ottla_schema::DataError> for Error {
-    fn from(error: ottla_schema::DataError) -> Self {
+impl From<ottla_formats::DataError> for Error {
+    fn from(error: ottla_formats::DataError) -> Self {
         Self::record(error)
     }
 }

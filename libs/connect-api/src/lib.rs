@@ -1,4 +1,53 @@
-//! Plugins of Connect: connectors, converters and transforms, and the hosts that run them.
+//! Plugins of Connect in Rust: connectors, converters and transforms.
+//!
+//! ```
+//! use ottla_connect_api::testing::SourceHarness;
+//! use ottla_connect_api::*;
+//!
+//! struct Greeter;
+//!
+//! impl Connector for Greeter {
+//!     fn class(&self) -> &str {
+//!         "com.example.GreeterSourceConnector"
+//!     }
+//!
+//!     fn kind(&self) -> ConnectorKind {
+//!         ConnectorKind::Source
+//!     }
+//!
+//!     fn definition(&self) -> ConfigDef {
+//!         ConfigDef::new().define(ConfigKey::string("topic"))
+//!     }
+//!
+//!     fn start_task(&self, config: &Config, _: &Context) -> Result<Task> {
+//!         Ok(Task::source(Greetings(config.string("topic").to_owned())))
+//!     }
+//! }
+//!
+//! struct Greetings(String);
+//!
+//! impl SourceTask for Greetings {
+//!     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+//!         let record = Record::new(&*self.0, SchemaAndValue::new(Schema::string(), "hello"));
+//!         let offset = SourceOffset::new(json!({"greeter": 1}), json!({"count": 1}));
+//!         Ok(vec![SourceRecord::new(record, offset)])
+//!     }
+//! }
+//!
+//! let mut source = SourceHarness::start(&Greeter, [("topic", "greetings")])?;
+//! assert_eq!(source.poll()?[0].value.value.as_str(), Some("hello"));
+//! # Ok::<(), Error>(())
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | read from another system, or write to it | [`Connector`], with [`SourceTask`] or [`SinkTask`] |
+//! | declare settings | [`ConfigDef`] |
+//! | change records, or their bytes | [`Transform`], [`Converter`] |
+//! | test it without a worker | [`testing`] |
+//! | run it in a worker | [`serve`], as the `main` of a program in `plugin.path` |
+//!
+//! The manual is `docs/connect/plugins.md`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
@@ -35,7 +84,7 @@ pub use connector::{Connector, ConnectorKind, SinkOffsets, SinkTask, SourceTask,
 pub use context::{Clock, Context, Environment};
 pub use error::{Error, ErrorKind, Result};
 pub use files::{Files, MemoryFiles};
-pub use ottla_schema::{Schema, SchemaAndValue, Value};
+pub use ottla_formats::{Schema, SchemaAndValue, Value};
 #[doc(hidden)]
 pub use pipeline::place_of_failure;
 pub use plugin::{

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ottla_schema::SchemaAndValue;
+use ottla_formats::SchemaAndValue;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;

@@ -195,7 +195,7 @@ mod tests {
     fn record(version: i32) -> SourceRecord {
         let price = Schema::decimal(2)
             .optional()
-            .with_default(ottla_schema::decimal::parse("-1.50").unwrap());
+            .with_default(ottla_formats::decimal::parse("-1.50").unwrap());
         let days = Schema::map(Schema::string(), Schema::array(Schema::date()));
         let schema = Schema::structure([("값", price), ("days", days)])
             .with_name("a.B")

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_auth::Keys;
-use ottla_auth::spelling::nearest;
 use ottla_client::properties::{Properties, SECURITY_KEYS};
 use ottla_client::{Session, Target};
 use ottla_link::connections::Timing;
 use ottla_link::link::Dialer;
+use ottla_text::spelling::nearest;
 
 use crate::Error;
 
@@ -101,7 +101,7 @@ impl Config {
     /// [`Error::Invalid`] if the file cannot be read or parsed, or a config provider of it fails.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Error> {
         let name = path.as_ref().display().to_string();
-        let text = ottla_link::text::read(path)
+        let text = ottla_process::text::read(path)
             .map_err(|error| Error::Invalid(format!("{name}: {error}")))?;
         let text = ottla_link::providers::expanded(&name, text).map_err(Error::Invalid)?;
         let mut config = Self::default();

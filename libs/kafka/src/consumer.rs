@@ -9,10 +9,9 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use ottla_base::time::Instant;
-use ottla_client::assignor::TopicPartition as Place;
 use ottla_client::consumer::{self, CommitId, ConsumerOptions, OpenBatch, Rebalance};
 use ottla_client::{ConsumerConfig, ConsumerEvent, Session};
-use ottla_link::process::rng;
+use ottla_process::rng;
 use ottla_protocol::ErrorCode;
 
 use crate::config::CLIENT_ID;
@@ -66,7 +65,7 @@ pub enum Event {
 struct ConsumerState {
     consumer: consumer::Consumer,
     /// Errors for the next polls. An error that a seek resolves comes with its partition.
-    failures: VecDeque<(Option<Place>, Error)>,
+    failures: VecDeque<(Option<TopicPartition>, Error)>,
     /// The error with which the group has permanently refused this consumer.
     fatal: Option<Error>,
     /// The outcomes of commits. If a future is dropped, its outcome stays until the next commit.
@@ -172,7 +171,7 @@ impl Consumer {
             .try_for_each(|(partition, offset)| check_offset(partition, *offset))?;
         let partitions: Vec<_> = partitions
             .iter()
-            .map(|(partition, offset)| (to_partition_pair(partition), *offset))
+            .map(|(partition, offset)| (partition.clone(), *offset))
             .collect();
         self.worker.update_and_wake(|reading, now| {
             reading.failures.clear();
@@ -183,7 +182,7 @@ impl Consumer {
     /// Returns the partitions that are assigned to the consumer now.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.worker
-            .with_client(|reading, _| to_topic_partitions(reading.consumer.assignment().cloned()))
+            .with_client(|reading, _| reading.consumer.assignment().cloned().collect())
             .unwrap_or_default()
     }
 
@@ -247,15 +246,9 @@ impl Consumer {
             reading.consumer.announce_rebalances();
             reading.consumer.finish_revocation();
             match reading.consumer.take_rebalance() {
-                Some(Rebalance::Assigned(partitions)) => {
-                    Some(Ok(Event::Assigned(to_topic_partitions(partitions))))
-                }
-                Some(Rebalance::Revoking(partitions)) => {
-                    Some(Ok(Event::Revoking(to_topic_partitions(partitions))))
-                }
-                Some(Rebalance::Lost(partitions)) => {
-                    Some(Ok(Event::Lost(to_topic_partitions(partitions))))
-                }
+                Some(Rebalance::Assigned(partitions)) => Some(Ok(Event::Assigned(partitions))),
+                Some(Rebalance::Revoking(partitions)) => Some(Ok(Event::Revoking(partitions))),
+                Some(Rebalance::Lost(partitions)) => Some(Ok(Event::Lost(partitions))),
                 None => {
                     reading.take(|consumer| poll(consumer, self.records_max).map(Event::Records))
                 }
@@ -270,7 +263,7 @@ impl Consumer {
     /// [`Error::Invalid`] if the partition is not assigned, or the offset is negative.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), Error> {
         check_offset(partition, offset)?;
-        let place = to_partition_pair(partition);
+        let place = partition.clone();
         let is_assigned = self.worker.update_and_wake(|reading, _| {
             reading
                 .failures
@@ -317,9 +310,7 @@ impl Consumer {
     fn hold(&self, partitions: &[TopicPartition], is_held: bool) -> Result<(), Error> {
         let foreign = self.worker.update_and_wake(|reading, _| {
             partitions.iter().fold(None, |foreign, partition| {
-                let is_assigned = reading
-                    .consumer
-                    .hold(&to_partition_pair(partition), is_held);
+                let is_assigned = reading.consumer.hold(partition, is_held);
                 foreign.or((!is_assigned).then_some(partition))
             })
         })?;
@@ -439,14 +430,20 @@ impl ConsumerState {
                 }
                 ConsumerEvent::TopicError(topic, code) => (None, Error::refused_for(topic, code)),
                 ConsumerEvent::NoOffset(place) => {
-                    let (topic, index) = &place;
+                    let TopicPartition {
+                        topic,
+                        partition: index,
+                    } = &place;
                     let sentence = format!(
                         "{topic}-{index} has no committed offset, or one out of range: seek, or set auto.offset.reset"
                     );
                     (Some(place), Error::Invalid(sentence))
                 }
                 ConsumerEvent::Corrupt(place, reason) => {
-                    let (topic, index) = &place;
+                    let TopicPartition {
+                        topic,
+                        partition: index,
+                    } = &place;
                     let at = self.consumer.position(&place).unwrap_or_default();
                     let next = self
                         .consumer
@@ -488,19 +485,6 @@ impl ClientMachine for ConsumerState {
 /// Takes up to `records_max` fetched records; `None` if there are none.
 fn poll(consumer: &mut consumer::Consumer, records_max: usize) -> Option<Vec<ConsumerRecord>> {
     Some(consumer.poll(records_max)).filter(|records| !records.is_empty())
-}
-
-/// Converts a `TopicPartition` to the `(topic, partition)` tuple that the low-level consumer takes.
-fn to_partition_pair(partition: &TopicPartition) -> Place {
-    (partition.topic.clone(), partition.partition)
-}
-
-/// Converts pairs of topic and index to `TopicPartition` values.
-fn to_topic_partitions(places: impl IntoIterator<Item = Place>) -> Vec<TopicPartition> {
-    places
-        .into_iter()
-        .map(|(topic, partition)| TopicPartition { topic, partition })
-        .collect()
 }
 
 /// Rejects a negative partition index, offset or timestamp.

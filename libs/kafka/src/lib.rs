@@ -1,8 +1,5 @@
 //! An async [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`] for Ottla and Apache Kafka.
 //!
-//! Each client has a thread for its connections, so the futures work in any runtime, or in none.
-//! Every future is cancel-safe: dropping it loses no record and leaves the client usable.
-//!
 //! ```no_run
 //! use ottla_kafka::{Config, Consumer, Producer, ProducerRecord};
 //!
@@ -19,6 +16,9 @@
 //! consumer.close().await
 //! # }
 //! ```
+//!
+//! Each client has a thread for its connections, so the futures work in any runtime, or in none.
+//! Every future is cancel-safe: dropping it loses no record and leaves the client usable.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]

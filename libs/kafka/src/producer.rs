@@ -10,7 +10,7 @@ use std::task::Waker;
 use ottla_base::time::Instant;
 use ottla_client::producer::{self, BatchDelivery, ProducerOptions, TransactionConfig};
 use ottla_client::{DeliveryError, Failure, RecordId, Session};
-use ottla_link::process::rng;
+use ottla_process::rng;
 
 use self::delivery::Deliveries;
 pub use self::delivery::Delivery;

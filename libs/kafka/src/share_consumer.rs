@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_base::time::Instant;
 use ottla_client::Session;
 use ottla_client::share_consumer::{self, ShareEvent};
-use ottla_link::process::rng;
+use ottla_process::rng;
 use ottla_protocol::ErrorCode;
 
 use crate::config::CLIENT_ID;

@@ -10,8 +10,7 @@ use std::time::Duration;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEvent, Session};
 use ottla_link::connections::Connections;
-use ottla_link::process;
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 use tokio::sync::Notify;
 
 use crate::{Config, Error};
@@ -64,7 +63,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Reads the current monotonic and wall-clock time.
     pub(crate) fn now(&self) -> Now {
-        process::now(self.started)
+        ottla_process::now(self.started)
     }
 
     /// Asks for the caller to be polled again no later than this time.
@@ -174,7 +173,7 @@ impl<C: ClientMachine> Worker<C> {
     }
 
     pub(crate) fn now(&self) -> Now {
-        process::now(self.0.started)
+        ottla_process::now(self.0.started)
     }
 
     /// Runs a closure on the client under its lock. Fails if the thread has stopped.
@@ -308,7 +307,7 @@ impl<C: ClientMachine> Shared<C> {
     ) -> Option<(Instant, bool)> {
         let events = std::mem::take(&mut *lock(&self.events));
         let mut state = Some(lock(&self.state)).filter(|state| state.stopped.is_none())?;
-        let now = process::now(self.started);
+        let now = ottla_process::now(self.started);
         let mut refusal = None;
         for (event, sentence) in events {
             state.client.session().network().handle(event);

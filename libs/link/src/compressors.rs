@@ -3,9 +3,7 @@
 use std::cell::RefCell;
 use std::io::Write as _;
 
-use ottla_log::record::compression::{
-    Codec, Compressors, DecompressError, LZ4_FAST_LEVEL, gunzip_with, lz4_with,
-};
+use ottla_record::compression::{Codec, Compressors, DecompressError, LZ4_FAST_LEVEL, lz4_with};
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective};
 
@@ -26,7 +24,7 @@ pub fn compressors() -> Compressors {
         },
         gzip: Codec {
             compress: gzip,
-            decompress: gunzip,
+            ..portable.gzip
         },
         lz4: Codec {
             compress: lz4,
@@ -65,11 +63,6 @@ fn gzip(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
         .write_all(input)
         .and_then(|()| encoder.try_finish())
         .expect("a Vec takes all bytes");
-}
-
-fn gunzip(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError> {
-    thread_local!(static CONTEXT: RefCell<flate2::Decompress> = RefCell::new(flate2::Decompress::new(false)));
-    CONTEXT.with_borrow_mut(|context| gunzip_with(context, input, output_max, output))
 }
 
 /// Compresses with zstd, appending to `output`.

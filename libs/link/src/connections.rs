@@ -18,8 +18,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::link::{self, Dialer, Receiver, Sender};
-use crate::process::rng;
 use crate::reachability::Attempt;
+use ottla_process::rng;
 
 /// After a failed write the reader has this long to find the cause, such as an alert of TLS.
 const CAUSE_WAIT: Duration = Duration::from_secs(1);

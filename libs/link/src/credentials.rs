@@ -8,7 +8,7 @@ use ottla_auth::{Keys, Mechanism, oauth};
 
 use crate::identity_provider::{TOKEN_URL, TokenError, Tokens};
 use crate::java_options;
-use crate::process::now_ms;
+use ottla_process::now_ms;
 
 /// The source of a login's credentials.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ pub fn jaas_file() -> Result<jaas::File, String> {
     let Some(path) = jaas_path() else {
         return Ok(jaas::File::default());
     };
-    let text = crate::text::read(&path)
+    let text = ottla_process::text::read(&path)
         .map_err(|error| format!("java.security.auth.login.config={path}: {error}"))?;
     jaas::File::parse(&path, &text)?
         .expanded(property)

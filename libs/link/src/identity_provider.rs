@@ -11,15 +11,15 @@ use http::{Method, Request, StatusCode, Uri};
 use ottla_auth::Keys;
 use ottla_auth::jaas::Module;
 use ottla_auth::oauth::{self, JWKS_URL, Signers};
-use ottla_base::json::Json;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+use serde_json::Value;
 
 use crate::http_client::Client;
-use crate::process::{now_ms, warn_once};
 use crate::tls::Connector;
 use crate::{link, links};
+use ottla_process::{now_ms, warn_once};
 
-pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(crate) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The key that says whether a client's id, secret and scope are URL-encoded before they are sent
 /// (RFC 6749, section 2.3.1).
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
@@ -40,7 +40,7 @@ const PAUSE_MS: i64 = 10_000;
 #[derive(Debug)]
 pub struct KeySet {
     endpoint: Endpoint,
-    keys: RwLock<Vec<Json>>,
+    keys: RwLock<Vec<Value>>,
     refresh_ms: i64,
     asked_at: AtomicI64,
     /// Whether a token has named an unknown key, or the last fetch has failed.
@@ -82,10 +82,10 @@ impl KeySet {
     fn fetch(&self) -> Result<(), String> {
         self.asked_at.store(now_ms(), Ordering::Relaxed);
         self.is_stale.store(true, Ordering::Relaxed);
-        let set = Json::parse(
-            &links::wait(self.endpoint.fetch(None, PATIENCE)).map_err(|error| error.sentence)?,
-        );
-        let Some(Json::List(keys)) = set.as_ref().and_then(|set| set.get("keys")) else {
+        let set =
+            links::wait(self.endpoint.fetch(None, PATIENCE)).map_err(|error| error.sentence)?;
+        let set = serde_json::from_str::<Value>(&set).ok();
+        let Some(Value::Array(keys)) = set.as_ref().and_then(|set| set.get("keys")) else {
             return Err("it is no JSON Web Key Set".to_owned());
         };
 
@@ -109,7 +109,7 @@ impl Signers for KeySet {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         let mut named = keys
             .iter()
-            .filter(|key| key_id.is_none() || key.text("kid") == key_id)
+            .filter(|key| key_id.is_none() || key["kid"].as_str() == key_id)
             .peekable();
         self.is_stale
             .fetch_or(named.peek().is_none(), Ordering::Relaxed);
@@ -119,16 +119,16 @@ impl Signers for KeySet {
 
 /// Verifies that `signed` is a signature of `text` by the JSON Web Key `key`. Returns `None` if the
 /// signature is wrong or the key does not suit `algorithm`.
-fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()> {
-    if key.text("use").is_some_and(|usage| usage != "sig")
-        || key
-            .text("alg")
+fn verify(key: &Value, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()> {
+    if key["use"].as_str().is_some_and(|usage| usage != "sig")
+        || key["alg"]
+            .as_str()
             .is_some_and(|declared| declared != algorithm)
     {
         return None;
     }
 
-    let bytes = |name| oauth::decode(key.text(name)?);
+    let bytes = |name| oauth::decode(key[name].as_str()?);
     let number = |name| {
         Some(
             bytes(name)?
@@ -151,7 +151,7 @@ fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()>
             .verify(text, signed)
             .ok()
     };
-    match (key.text("kty")?, algorithm) {
+    match (key["kty"].as_str()?, algorithm) {
         ("RSA", "RS256") => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
         ("RSA", "RS384") => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
         ("RSA", "RS512") => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
@@ -360,10 +360,10 @@ pub async fn request_token(
 /// Extracts the message from an OAuth or Iceberg error response. Returns it as `: message`, ready
 /// to be appended to another error's text.
 fn error_detail(body: &str) -> Option<String> {
-    let json = Json::parse(body)?;
-    let sentence = json
-        .text("error_description")
-        .or_else(|| json.get("error")?.text("message"))?;
+    let json = serde_json::from_str::<Value>(body).ok()?;
+    let sentence = json["error_description"]
+        .as_str()
+        .or_else(|| json.get("error")?["message"].as_str())?;
     Some(format!(
         ": {:.300}",
         sentence.replace(char::is_control, " ")
@@ -372,17 +372,7 @@ fn error_detail(body: &str) -> Option<String> {
 
 /// Encodes a value for `application/x-www-form-urlencoded`.
 fn form_encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b' ' => encoded.push('+'),
-            _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => {
-                encoded.push(char::from(byte));
-            }
-            _ => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 impl std::fmt::Debug for Tokens {
@@ -438,8 +428,9 @@ impl Endpoint {
                 .ok_or_else(|| TokenError::permanent(format!("{path}: it holds no token")));
         }
 
-        let token =
-            Json::parse(&answer).and_then(|answer| Some(answer.text("access_token")?.to_owned()));
+        let token = serde_json::from_str::<Value>(&answer)
+            .ok()
+            .and_then(|answer| Some(answer["access_token"].as_str()?.to_owned()));
         token.ok_or_else(|| {
             TokenError::permanent("the identity provider's answer has no access_token")
         })
@@ -454,7 +445,7 @@ impl Endpoint {
     ) -> Result<String, TokenError> {
         let (uri, tls) = match self {
             Self::File(path) => {
-                return crate::text::read(path)
+                return ottla_process::text::read(path)
                     .map_err(|error| TokenError::permanent(format!("{path}: {error}")));
             }
             Self::Http(uri, tls) => (uri, tls.clone()),

@@ -17,7 +17,7 @@ const VARIABLES: [&str; 10] = [
 
 /// Looks up a Java system property given as `-Dname=value` in an environment variable such as
 /// `KAFKA_OPTS`. Returns that variable's name and the value.
-pub fn find(name: &str) -> Option<(&'static str, String)> {
+pub(crate) fn find(name: &str) -> Option<(&'static str, String)> {
     let prefix = format!("-D{name}=");
     VARIABLES.into_iter().find_map(|variable| {
         let text = std::env::var(variable).ok()?;

@@ -3,7 +3,8 @@
 //! Nodes, tools and stream applications all open theirs here. [`links::Links`] carries out the
 //! effects of a client without IO.
 
-pub mod command;
+#![warn(unreachable_pub)]
+
 #[cfg(feature = "zstd")]
 pub mod compressors;
 pub mod connections;
@@ -13,11 +14,7 @@ pub mod identity_provider;
 mod java_options;
 pub mod link;
 pub mod links;
-pub mod panics;
-pub mod process;
 pub mod providers;
 pub mod reachability;
-pub mod tasks;
-pub mod text;
 pub mod tls;
 pub mod transport;

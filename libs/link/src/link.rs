@@ -18,10 +18,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::credentials::{Source, jaas_file};
-use crate::process::nonce;
-use crate::tasks::BoxFuture;
 use crate::tls::Connector;
 use crate::transport::{Reader, Transport, Writer};
+use ottla_process::nonce;
+use ottla_process::tasks::BoxFuture;
 
 /// How long each step of opening may take (`socket.connection.setup.timeout.ms`).
 pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,10 +3,10 @@
 
 use std::path::{Component, Path};
 
-use ottla_auth::properties::{Property, parse_properties};
 use ottla_pattern::JavaPattern;
+use ottla_text::properties::{Property, parse_properties};
 
-use crate::text;
+use ottla_process::text;
 
 const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";

@@ -85,7 +85,7 @@ impl Transport {
     }
 
     /// Returns the peer's leaf certificate from the TLS handshake, in DER, if there is one.
-    pub fn peer_certificate(&self) -> Option<Vec<u8>> {
+    pub(crate) fn peer_certificate(&self) -> Option<Vec<u8>> {
         Some(
             lock(self.reader.tls.as_ref()?)
                 .peer_certificates()?

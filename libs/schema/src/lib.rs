@@ -1,41 +1,43 @@
-//! Schemas and values: Avro, Protobuf and JSON Schema, and a client of the registry.
+//! Records in Avro, Protobuf and JSON Schema, with their schemas in a registry.
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use ottla_schema::Format;
+//! use ottla_schema::registry::{Definition, MemoryRegistry, SchemaSerde};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Order { item: String }
+//!
+//! let text = r#"{"type": "record", "name": "Order",
+//!     "fields": [{"name": "item", "type": "string"}]}"#;
+//! let registry = Arc::new(MemoryRegistry::default());
+//! let orders = SchemaSerde::<Order>::new(registry, Definition::new(Format::Avro, text))?;
+//!
+//! let bytes = orders.serialize("orders", &Order { item: "tea".into() })?;
+//! assert_eq!(orders.deserialize("orders", &bytes, None)?.item, "tea");
+//! # Ok::<(), ottla_schema::registry::Error>(())
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | write and read your own types | [`registry::SchemaSerde`] |
+//! | reach a registry | [`registry::HttpRegistry`], or [`registry::MemoryRegistry`] in tests |
+//! | read and write topics in `ottla-streams` | [`registry::streams`] |
+//! | work without a type | [`Schema`] and [`Value`], with [`registry::Serializer`] and [`registry::Deserializer`] |
+//! | work without a registry | [`codec::Codec`] |
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
-mod budget;
-#[doc(hidden)]
-pub mod cache;
-#[cfg(feature = "formats")]
-pub mod codec;
-#[cfg(feature = "formats")]
-mod compatibility;
-mod data_error;
-pub mod decimal;
-#[doc(hidden)]
-pub mod fuzz;
-#[doc(hidden)]
-pub mod java;
-pub mod json;
-#[cfg(feature = "formats")]
-pub mod parsed;
 #[cfg(feature = "formats")]
 pub mod registry;
-mod schema;
-pub mod time_pattern;
-#[doc(hidden)]
-pub mod topic;
-mod value;
-#[doc(hidden)]
-pub mod varint;
-pub mod wire;
 
-pub use bigdecimal::{self, BigDecimal};
-pub use budget::{MAX_SPARE_VALUES, MAX_VALUE_DEPTH};
+pub use ottla_formats::{
+    BigDecimal, DataError, Field, Logical, MAX_SPARE_VALUES, MAX_VALUE_DEPTH, Schema,
+    SchemaAndValue, Type, Value, bigdecimal, decimal, json, wire,
+};
 #[cfg(feature = "formats")]
-pub use compatibility::{Compatibility, Incompatibility, JsonPolicy};
-pub use data_error::DataError;
-#[cfg(feature = "formats")]
-pub use parsed::{Format, ParsedSchema, Reference, SchemaError};
-pub use schema::{Field, Logical, Schema, Type};
-pub use value::{SchemaAndValue, Value};
+pub use ottla_formats::{
+    Compatibility, Format, Incompatibility, JsonPolicy, ParsedSchema, Reference, SchemaError, codec,
+};

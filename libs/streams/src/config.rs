@@ -3,10 +3,10 @@
 use std::ops::RangeInclusive;
 
 use ottla_auth::Keys;
-use ottla_auth::properties::parse_properties;
 use ottla_client::{AutoOffsetReset, ConsumerConfig, ProducerConfig, SessionConfig, Target};
-use ottla_log::record::{Compression, CompressionType};
 use ottla_protocol::Str;
+use ottla_record::{Compression, CompressionType};
+use ottla_text::properties::parse_properties;
 
 use crate::{ErrorKind, Result};
 
@@ -57,6 +57,7 @@ pub(crate) const UNSUPPORTED: [(&str, &str, &str); 5] = [
 pub struct StreamsConfig(pub(crate) Keys);
 
 impl StreamsConfig {
+    /// Creates the settings of an application, with defaults for all other keys.
     pub fn new(application_id: &str, bootstrap_servers: &str) -> Self {
         Self::default()
             .set("application.id", application_id)
@@ -127,7 +128,7 @@ impl Settings {
     /// Parses the settings, but forces exactly-once processing on. This is for a topology that
     /// needs transactions although the application is configured as at-least-once. The commit
     /// interval is capped, since a long interval would time out transactions and delay all results.
-    pub fn with_transactions(keys: &Keys) -> Result<Self, String> {
+    pub(crate) fn with_transactions(keys: &Keys) -> Result<Self, String> {
         let of_producer = keys.within("producer");
         let timeout_ms = number(
             &of_producer,
@@ -146,7 +147,7 @@ impl Settings {
 
     /// Parses and validates a Streams application's configuration properties. The error is a
     /// message for the user.
-    pub fn read(keys: &Keys) -> Result<Self, String> {
+    pub(crate) fn read(keys: &Keys) -> Result<Self, String> {
         for (key, taken, advice) in UNSUPPORTED {
             if keys
                 .get(key)

@@ -2,6 +2,9 @@
 
 use std::fmt::{self, Display};
 
+use ottla_base::registry_error;
+
+/// The result of a call that may fail with an [`Error`].
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
 /// An error of a Streams application: a kind, which decides how it is handled, and a message.
@@ -39,6 +42,19 @@ pub enum ErrorKind {
     Unavailable,
     /// The cluster has refused the application for good.
     Cluster,
+}
+
+impl From<registry_error::Error> for Error {
+    fn from(error: registry_error::Error) -> Self {
+        use registry_error::ErrorKind::{Data, NotFound, Refused, Setting};
+        let kind = match error.kind {
+            Data | NotFound => ErrorKind::Deserialization,
+            Refused | Setting => ErrorKind::Config,
+            // An outage or a failed login says nothing about the record.
+            _ => ErrorKind::Unavailable,
+        };
+        kind.because(error)
+    }
 }
 
 impl ErrorKind {
@@ -108,6 +124,7 @@ impl Error {
         self.detail == Some(Detail::PartitionMismatch)
     }
 
+    /// Returns the kind, which decides how the error is handled.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }

@@ -13,11 +13,17 @@
 //! # Ok::<(), ottla_streams::Error>(())
 //! ```
 //!
-//! A [`Topology`] runs in a [`TopologyTest`], or against a cluster in [`runtime::StreamThread`],
-//! which has no IO. `KafkaStreams` gives that threads, sockets and files. The manual is
-//! `docs/streams.md`.
+//! | to | use |
+//! |---|---|
+//! | describe the processing | [`StreamsBuilder`], with [`KStream`] and [`KTable`], or a [`Processor`] |
+//! | choose a format | [`Serde`], such as [`Json`] |
+//! | test it without a broker | [`TopologyTest`] |
+//! | run it against a cluster | [`KafkaStreams`] and [`StreamsConfig`]; [`Event`] says what happens |
+//!
+//! The manual is `docs/streams.md`.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs, unreachable_pub)]
 
 mod config;
 mod dsl;
@@ -25,8 +31,10 @@ mod error;
 #[cfg(feature = "native")]
 mod native;
 mod processor;
+#[doc(hidden)]
 pub mod quickstart;
 mod record;
+#[doc(hidden)]
 pub mod runtime;
 mod serdes;
 pub mod state;
@@ -47,6 +55,7 @@ pub use self::error::{Error, ErrorKind, Result};
 pub use self::native::KafkaStreams;
 pub use self::processor::{Context, Processor};
 pub use self::record::{Headers, Record, RecordMetadata};
+#[doc(inline)]
 pub use self::runtime::{Event, KeyHosts, Role, State};
 pub use self::serdes::{Data, Json, Serde, Session, Windowed, not_null};
 pub use self::state::StoreBuilder;

@@ -254,7 +254,9 @@ impl<T> std::ops::Deref for Json<T> {
 /// A key in a tumbling, hopping or sliding window; times in ms.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Windowed<K> {
+    /// The key of the records in the window.
     pub key: K,
+    /// The window's start, in ms since the epoch.
     pub start: i64,
     /// The window's end. It is not serialized: a topic's reader sets it by
     /// [`Consumed::window_size`](crate::Consumed).
@@ -296,8 +298,11 @@ impl<K: Serde> Serde for Windowed<K> {
 /// records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session<K> {
+    /// The key of the records in the session.
     pub key: K,
+    /// The time of its first record, in ms since the epoch.
     pub start: i64,
+    /// The time of its last record, in ms since the epoch.
     pub end: i64,
 }
 

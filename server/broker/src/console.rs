@@ -14,8 +14,8 @@ use axum::{Extension, Router};
 use ottla_http::{Caller, Cluster, Server, plain, plain_error};
 use ottla_link::link::Dialer;
 use ottla_node::security::Keys;
-use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS};
-use ottla_part::{Http, Table, process};
+use ottla_service::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS};
+use ottla_service::{Http, Table, process};
 use tokio::runtime::Builder;
 
 use crate::http::console::{self, ConsoleState};
@@ -23,7 +23,7 @@ use crate::http::parts::{Parts, URL_KEYS};
 use crate::http::{self, metrics, page};
 use crate::lag::{self, Connection, Lag, RULE_KEYS, WEBHOOK_KEYS};
 
-ottla_part::keys! {
+ottla_service::keys! {
     const KEYS;
     /// The addresses of the console, of Burrow's API and of the metrics.
     LISTENERS = "listeners", Listeners("http://127.0.0.1:8080");

@@ -11,9 +11,9 @@ pub mod metrics;
 pub mod page;
 pub mod parts;
 mod rights;
-pub mod tunnel;
+pub(crate) mod tunnel;
 pub mod visitors;
-pub mod websocket;
+pub(crate) mod websocket;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -141,7 +141,7 @@ fn router(web: Web, console: Option<Arc<ConsoleState>>) -> Router {
         .route(
             "/metrics",
             get(async move |State(web): State<Web>| {
-                metrics::respond_with(&*web.metered, lag.as_deref()).await
+                metrics::respond(&*web.metered, lag.as_deref()).await
             }),
         )
         .merge(console.clone().map(console::routes).unwrap_or_default())
@@ -168,7 +168,7 @@ fn ready(web: &Web, have_parts_started: bool) -> Response<Body> {
         true if have_parts_started => plain(StatusCode::OK, "ready\n"),
         true => plain(
             StatusCode::SERVICE_UNAVAILABLE,
-            "not now: the parts are starting\n",
+            "not now: the services are starting\n",
         ),
         false => plain(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -216,7 +216,7 @@ async fn kafka(
             .as_ref()
             .map_or(Proof::None, |pass| Proof::Visitor(pass.user.clone()));
         let serve = |socket| {
-            websocket::serve_with(
+            websocket::serve(
                 socket,
                 web.service,
                 (peer, proof),
@@ -260,7 +260,7 @@ pub(crate) async fn open_tunnel(
                 login::while_authorized(
                     pass,
                     AdmittedClient::may_tunnel,
-                    tunnel::carry_link(socket, link, node),
+                    tunnel::carry(socket, link, node),
                 )
             })
             .into_response(),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use ottla_base::small_map::SmallMap;
 use ottla_client::Target;
 use ottla_lag::{Monitor, Report, Rules};
-use ottla_link::process::{now, warn_once};
+use ottla_process::{now, warn_once};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

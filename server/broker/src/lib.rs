@@ -6,6 +6,8 @@
 //! `listeners` and `http` carry frames; `node` is a node's life from its configuration to its clean
 //! stop; `console` serves the console without a node.
 
+#![warn(unreachable_pub)]
+
 pub mod console;
 pub mod driver;
 pub mod http;

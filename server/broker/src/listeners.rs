@@ -1,6 +1,7 @@
 //! The TCP listeners of Kafka's and ZooKeeper's protocols.
 
 mod counts;
-pub mod frames;
+pub(crate) mod frames;
 pub mod kafka;
+mod waiting;
 pub mod zookeeper;

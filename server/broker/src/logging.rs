@@ -5,11 +5,11 @@ use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use ottla_base::trace::TraceEvent;
-pub(crate) use ottla_link::process::warn_once;
 use ottla_node::broker::denial_sentence;
 use ottla_node::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
 use ottla_node::metrics::{Answered, OldClient};
+use ottla_node::trace::TraceEvent;
+pub(crate) use ottla_process::warn_once;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -63,7 +63,7 @@ pub fn levels() -> Levels {
 }
 
 /// Changes the log levels of the running process's loggers.
-pub fn set_levels(changes: &[LevelChange]) {
+pub(crate) fn set_levels(changes: &[LevelChange]) {
     let Some(log) = LOG.get() else { return };
     let mut levels = log.levels.lock().unwrap_or_else(PoisonError::into_inner);
     levels.apply(changes);
@@ -73,7 +73,7 @@ pub fn set_levels(changes: &[LevelChange]) {
 }
 
 /// Tells whether the current log levels enable the trace events of the node's state machines.
-pub fn wants_traces() -> bool {
+pub(crate) fn wants_traces() -> bool {
     WANTS_TRACES.load(Ordering::Relaxed)
 }
 
@@ -194,7 +194,7 @@ pub fn happened(event: &TraceEvent) {
 pub(crate) fn log_denial(sentence: &str) {
     const LINES_MAX: u32 = 20;
     static SAID: Mutex<(i64, u32)> = Mutex::new((0, 0));
-    let second = ottla_link::process::now_ms() / 1_000;
+    let second = ottla_process::now_ms() / 1_000;
     let sentence = sentence.replace(char::is_control, "?");
     let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
     *said = (second, if said.0 == second { said.1 + 1 } else { 1 });
@@ -207,7 +207,7 @@ pub(crate) fn log_denial(sentence: &str) {
 
 /// Logs a warning that a client uses an API version which Ottla serves but Apache Kafka 4 has
 /// removed.
-pub fn old_client(client: &OldClient) {
+pub(crate) fn old_client(client: &OldClient) {
     let OldClient {
         client_id,
         software: (name, release),
@@ -224,7 +224,7 @@ pub fn old_client(client: &OldClient) {
 }
 
 /// Writes a completed request's API, version, size and duration to the request log, at debug level.
-pub fn answered(connection: u64, request: &Answered) {
+pub(crate) fn answered(connection: u64, request: &Answered) {
     let Answered {
         api,
         version,
@@ -238,7 +238,7 @@ pub fn answered(connection: u64, request: &Answered) {
 
 /// Makes a panic on any thread log itself and exit the process. A panic is a broken invariant, so
 /// nothing may mark the shutdown as clean afterwards.
-pub fn end_on_panic() {
+pub(crate) fn end_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();
         tracing::error!(target: "kafka.server", "broken invariant: {panic}\n{backtrace}");
@@ -247,4 +247,4 @@ pub fn end_on_panic() {
 }
 
 /// Exit code of a node that could not go on.
-pub const EXIT_BROKEN: i32 = 70;
+pub(crate) const EXIT_BROKEN: i32 = 70;

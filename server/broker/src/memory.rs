@@ -16,7 +16,7 @@ use crate::system;
 
 /// The size from which requests and responses count against the budget. A connection has few
 /// smaller ones.
-pub const COUNTED_MIN: usize = 64 << 10;
+pub(crate) const COUNTED_MIN: usize = 64 << 10;
 /// A request takes about this many times its length in memory while it is decoded and handled.
 /// Measured with a Fetch of 50,000 partitions.
 const WORK_FACTOR: usize = 20;
@@ -60,7 +60,7 @@ impl Memory {
     }
 
     /// Tells whether the budget is exhausted.
-    pub fn is_used_up(&self) -> bool {
+    pub(crate) fn is_used_up(&self) -> bool {
         self.used.load(Ordering::Relaxed) >= self.bytes_max
     }
 
@@ -76,7 +76,7 @@ impl Memory {
     }
 
     /// Waits until some of the memory budget is free again.
-    pub async fn available(&self) {
+    pub(crate) async fn available(&self) {
         let _waiting = WaiterGuard::new(&self.waiting);
         loop {
             let given_back = self.given_back.notified();
@@ -130,7 +130,7 @@ impl Memory {
     /// Waits until a connection should give up its share of the broker's request memory, acquired
     /// at `since`. That is once it has held the share for `PATIENCE` and a connection is waiting
     /// for memory.
-    pub async fn wanted_back(&self, since: Instant) {
+    pub(crate) async fn wanted_back(&self, since: Instant) {
         tokio::time::sleep_until((since + PATIENCE).into()).await;
         while self.waiting.load(Ordering::Relaxed) == 0 {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -164,7 +164,7 @@ impl Charge {
 
     /// Keeps this memory reservation for as long as `frame` is in use. It is released once the
     /// returned `Bytes` and all its slices are dropped.
-    pub fn tie(self, frame: Bytes) -> Bytes {
+    pub(crate) fn tie(self, frame: Bytes) -> Bytes {
         struct ChargedFrame(
             Bytes,
             #[expect(dead_code, reason = "it is dropped with the frame")] Charge,

@@ -14,9 +14,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_link::tasks::spawn;
 use ottla_node::config::{BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::bootstrap_servers;
+use ottla_process::tasks::spawn;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -64,7 +64,7 @@ pub fn run_with(
     system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
-    ottla_part::process::raise_descriptor_limit();
+    ottla_service::process::raise_descriptor_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let shards = ottla_node::broker::shard_count_on(cores, &config);
     config.ottla_shards = shards.into();
@@ -75,7 +75,7 @@ pub fn run_with(
         .enable_all()
         .build()
         .map_err(|error| format!("no threads: {error}"))?;
-    runtime.spawn(async { ottla_link::panics::failpoint("process", "node") });
+    runtime.spawn(async { ottla_process::panics::failpoint("process", "node") });
 
     let lived = runtime.block_on(run_node(config, started, start));
     // The remaining tasks only wait for clients that are gone.
@@ -135,7 +135,7 @@ async fn run_node(
     let mut addresses = Vec::new();
 
     // Controllers speak to each other before the broker has a place in the cluster.
-    let (controllers, brokers): (Vec<_>, Vec<_>) = kafka
+    let (controllers, mut brokers): (Vec<_>, Vec<_>) = kafka
         .into_iter()
         .partition(|listener| config.is_controller_listener(listener.name()));
     let (_never, forever) = watch::channel(false);
@@ -187,6 +187,7 @@ async fn run_node(
         tokio::select! {
             () = driver.let_in() => {}
             () = joining::tell_of_waiting(&config) => {}
+            () = joining::tell_status_of_waiting(&driver, &mut brokers) => {}
             () = http::serve_probes(&http, limits.of_the_page(&config), &security) => {}
             signal = signals.next_or_removal(&driver) => {
                 tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
@@ -343,7 +344,7 @@ fn open(
 
 /// Returns a random seed from the operating system.
 pub fn seed() -> Result<u64, String> {
-    ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))
+    ottla_process::seed().map_err(|error| format!("no randomness: {error}"))
 }
 
 /// Fills in the advertised listeners after binding: port 0 becomes the port actually bound, and a

@@ -190,7 +190,7 @@ impl RemoteStore {
             ownership,
             round.clamp(PERIOD_MIN, PERIOD_MAX),
             token_file,
-            ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))?,
+            ottla_process::seed().map_err(|error| format!("no randomness: {error}"))?,
         );
         if let Some(runtime) = &self.runtime {
             runtime.spawn(watcher.run());

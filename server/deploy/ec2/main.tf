@@ -1,4 +1,4 @@
-# A machine on EC2 with Ottla, its parts and its console, behind TLS and passwords. ../README.md is the manual.
+# A machine on EC2 with Ottla, its services and its console, behind TLS and passwords. ../README.md is the manual.
 #
 #   terraform init
 #   terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]' -var 'console_clients=["203.0.113.7/32"]'

@@ -119,9 +119,6 @@ fi
 controller.quorum.bootstrap.servers=127.0.0.1:9093"
 [ "$id" != 1 ] || roles+="
 connect.ottla.connect.file.roots=$data/files"
-# A single node has no replica that outlives a loss of power.
-[ -n "$secret" ] || roles+="
-ottla.log.sync=journal"
 cat - "$data/local.properties" > /etc/ottla/server.properties <<PROPERTIES
 $security
 $roles

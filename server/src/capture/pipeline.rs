@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use ottla_base::tree::IntoTree as _;
 use ottla_connectors::exact_copies::{Source, SourceTable, Target};
-use ottla_link::process::rng;
+use ottla_process::rng;
 use serde_json::{Value, json};
 
 use super::printable;

@@ -241,7 +241,11 @@ fn await_copies(
                 let file = file.display().to_string().replace('\'', "''");
                 format!("SET ca_cert_file = '{file}'; ")
             }
-            _ => String::new(),
+            Ok(None) => String::new(),
+            Err(why) => {
+                print_line(&format!("DuckDB must trust the cluster's authority: {why}"));
+                String::new()
+            }
         };
         print_line(&format!("DuckDB: {trust}{query}"));
     }

@@ -111,7 +111,7 @@ pub(super) fn run(
 
     match (parts::command(part.command), written) {
         (None, _) => print_failure(&format!(
-            "this binary was built without the part {}",
+            "this binary was built without the service {}",
             part.name
         )),
         (_, Err(sentence)) => print_failure(&sentence),

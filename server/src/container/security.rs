@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_base::json::quoted;
 use ottla_base::tree::IntoTree as _;
+use serde_json::json;
 
 type Map = BTreeMap<String, String>;
 
@@ -17,7 +17,7 @@ const BITNAMI_STORES: [&str; 2] = [
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
 /// The variables that this module reads, without the prefix `KAFKA_`.
-pub const NAMES: [&str; 15] = [
+pub(crate) const NAMES: [&str; 15] = [
     "SSL_KEYSTORE_FILENAME",
     "SSL_TRUSTSTORE_FILENAME",
     "SSL_KEY_CREDENTIALS",
@@ -38,7 +38,7 @@ pub const NAMES: [&str; 15] = [
 /// Translates a container's TLS and SASL environment variables, such as Bitnami's, into broker
 /// `settings`. `all` is the whole environment. Existing settings take precedence. Returns warnings
 /// for the user.
-pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
+pub(crate) fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     let text = |key: &str| {
         settings
             .get(key)
@@ -133,7 +133,7 @@ fn add_tls_store_settings(all: &Map, settings: &mut Map, warnings: &mut Vec<Stri
         let Some(path) = path("CREDENTIALS") else {
             continue;
         };
-        match ottla_link::text::read(&path) {
+        match ottla_process::text::read(&path) {
             Ok(password) => {
                 _ = settings.insert(format!("ssl.{part}.password"), password.trim().to_owned());
             }
@@ -157,12 +157,12 @@ fn bitnami_stores(all: &Map, folder: &Path, settings: &mut Map) {
     set("keystore.location", path("kafka.keystore.jks"));
     set(
         "keystore.key",
-        ottla_link::text::read(folder.join("kafka.keystore.key")).ok(),
+        ottla_process::text::read(folder.join("kafka.keystore.key")).ok(),
     );
 
     set(
         "keystore.certificate.chain",
-        ottla_link::text::read(folder.join("kafka.keystore.pem")).ok(),
+        ottla_process::text::read(folder.join("kafka.keystore.pem")).ok(),
     );
     set(
         "truststore.location",
@@ -201,19 +201,19 @@ fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
 /// first user.
 fn plain_jaas_config(all: &Map, roles: &[&str]) -> String {
     let users: Vec<_> = roles.iter().flat_map(|role| users(all, role)).collect();
-    let own = users.first().map(|(name, password)| {
-        format!(" username={} password={}", quoted(name), quoted(password))
-    });
-    let others = users.iter().map(|(name, password)| {
-        format!(" {}={}", quoted(&format!("user_{name}")), quoted(password))
-    });
+    let own = users
+        .first()
+        .map(|(name, password)| format!(" username={} password={}", json!(name), json!(password)));
+    let others = users
+        .iter()
+        .map(|(name, password)| format!(" {}={}", json!(format!("user_{name}")), json!(password)));
     let options: String = own.into_iter().chain(others).collect();
     format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
 }
 
 /// Builds the `--add-scram` arguments with which `kafka-storage format` creates the initial users.
 /// `all` holds the environment variables, which define the users as in Bitnami's Kafka image.
-pub fn first_users(all: &Map) -> Vec<String> {
+pub(crate) fn first_users(all: &Map) -> Vec<String> {
     let users = ["CLIENT", "INTER_BROKER"]
         .into_iter()
         .flat_map(|role| users(all, role));

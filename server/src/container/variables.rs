@@ -5,7 +5,8 @@ use std::process::{Command, Stdio};
 
 use ottla_base::tree::IntoTree as _;
 use ottla_node::broker::authorizer;
-use ottla_node::config::{Scope, key, parse_properties};
+use ottla_node::config::{Scope, key};
+use ottla_text::properties::parse_properties;
 
 use super::{security, volumes};
 use ottla_link::providers::property_line;
@@ -54,7 +55,7 @@ const ZOOKEEPER_SERVERS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
 
 /// A container's environment variables, and the broker settings that they stand for.
 #[derive(Debug)]
-pub struct Variables {
+pub(crate) struct Variables {
     all: BTreeMap<String, String>,
     settings: BTreeMap<String, String>,
     /// The settings of a mounted file.
@@ -64,7 +65,7 @@ pub struct Variables {
 
 impl Variables {
     /// Parses all of a container's environment variables.
-    pub fn new(all: impl IntoIterator<Item = (String, String)>) -> Self {
+    pub(crate) fn new(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let all: BTreeMap<String, String> = all.into_iter().into_map();
         let mut variables = Self {
             settings: BTreeMap::new(),
@@ -211,7 +212,7 @@ impl Variables {
     /// Loads `file`, the text of a properties file, as the base settings that the container's
     /// environment variables override. Syntax errors are ignored here, since the server reports
     /// them later.
-    pub fn lay_over(&mut self, file: &str) {
+    pub(crate) fn lay_over(&mut self, file: &str) {
         self.in_file.extend(
             parse_properties(file)
                 .into_iter()
@@ -237,13 +238,13 @@ impl Variables {
     }
 
     /// Returns the warnings about variables that have no effect.
-    pub fn ignored(&self) -> &[String] {
+    pub(crate) fn ignored(&self) -> &[String] {
         &self.ignored
     }
 
     /// Tells whether the container's environment variables have ZooKeeper settings and no broker
     /// settings.
-    pub fn are_of_zookeeper(&self) -> bool {
+    pub(crate) fn are_of_zookeeper(&self) -> bool {
         self.settings.is_empty() && self.configures_zookeeper_server()
     }
 
@@ -258,7 +259,7 @@ impl Variables {
     /// Builds a broker's properties file from the container's environment variables, or returns
     /// `None` if they set nothing. Adds defaults too, unless `has_file` says that the broker has a
     /// file of its own. `data` is the directory to use by default for `log.dirs`.
-    pub fn broker_properties(&self, has_file: bool, data: Option<&str>) -> Option<String> {
+    pub(crate) fn broker_properties(&self, has_file: bool, data: Option<&str>) -> Option<String> {
         if self.settings.is_empty() {
             return None;
         }
@@ -305,21 +306,21 @@ impl Variables {
     /// Tells whether the broker is configured for ZooKeeper mode: `zookeeper.connect` is set and
     /// `process.roles` is not. Such a broker learns its cluster id through ZooKeeper, so its
     /// storage is not formatted in advance.
-    pub fn has_zookeeper(&self) -> bool {
+    pub(crate) fn has_zookeeper(&self) -> bool {
         !self.effective_value("zookeeper.connect").is_empty()
             && self.effective_value("process.roles").is_empty()
     }
 
     /// Tells whether `zookeeper.connect` points at `localhost`, as when ZooKeeper shares the
     /// broker's container.
-    pub fn has_local_zookeeper(&self) -> bool {
+    pub(crate) fn has_local_zookeeper(&self) -> bool {
         self.effective_value("zookeeper.connect")
             .starts_with("localhost:")
     }
 
     /// Returns the cluster id from the environment variable `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID`
     /// or `KAFKA_CLUSTER_ID`, if any is set.
-    pub fn cluster_id(&self) -> Option<&str> {
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
         self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
     }
 
@@ -327,7 +328,11 @@ impl Variables {
     /// `controller.quorum.voters` is set. `is_new` means that the storage is unformatted, and
     /// `has_others` that the bootstrap servers name other controllers. Fails with advice for the
     /// user if the voters cannot be determined.
-    pub fn first_voters(&self, is_new: bool, has_others: bool) -> Result<Option<String>, String> {
+    pub(crate) fn first_voters(
+        &self,
+        is_new: bool,
+        has_others: bool,
+    ) -> Result<Option<String>, String> {
         if !self.effective_value("controller.quorum.voters").is_empty() {
             return Ok(None);
         }
@@ -359,13 +364,13 @@ impl Variables {
 
     /// Returns the `kafka-storage format` arguments that create the initial users defined in
     /// environment variables.
-    pub fn first_users(&self) -> Vec<String> {
+    pub(crate) fn first_users(&self) -> Vec<String> {
         security::first_users(&self.all)
     }
 
     /// Returns the options of `kafka-topics` for each entry of `KAFKA_CREATE_TOPICS`, which has the
     /// form `name:partitions:replicas:cleanup.policy`.
-    pub fn topics(&self) -> Vec<Vec<String>> {
+    pub(crate) fn topics(&self) -> Vec<Vec<String>> {
         let separator =
             self.all
                 .get("KAFKA_CREATE_TOPICS_SEPARATOR")
@@ -407,7 +412,7 @@ impl Variables {
     }
 
     /// Returns the address at which tools in the container reach the broker.
-    pub fn own_address(&self) -> String {
+    pub(crate) fn own_address(&self) -> String {
         let controllers = self.effective_value("controller.listener.names");
         let listeners = self.effective_value("listeners").split(',');
         let mut addresses = listeners.filter_map(|entry| {
@@ -483,7 +488,7 @@ impl Variables {
 
     /// Builds the text of a ZooKeeper properties file from the container's environment variables,
     /// with `data` as the default `dataDir`. Returns `None` if no variable configures ZooKeeper.
-    pub fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
+    pub(crate) fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
         if !self.configures_zookeeper_server() {
             return None;
         }
@@ -516,7 +521,7 @@ impl Variables {
 
     /// Returns the ZooKeeper server id from the container's environment variables. Returns `None`
     /// unless they also list the ensemble's servers.
-    pub fn zookeeper_id(&self) -> Option<&str> {
+    pub(crate) fn zookeeper_id(&self) -> Option<&str> {
         if self.servers().is_empty() {
             None
         } else {

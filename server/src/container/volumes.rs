@@ -6,7 +6,7 @@ use std::path::Path;
 use ottla_log::meta_properties::META_PROPERTIES;
 
 /// Where the image keeps its data.
-pub const OWN: &str = "/var/lib/ottla";
+pub(crate) const OWN: &str = "/var/lib/ottla";
 /// The data directories of other images. Ottla's image has them too, since Docker gives a new
 /// volume the owner of its directory.
 const OF_OTHERS: [&str; 6] = [
@@ -20,7 +20,7 @@ const OF_OTHERS: [&str; 6] = [
 
 /// Finds a data volume at one of the paths that other Kafka container images use. Prefers an
 /// already formatted directory, then a mounted one. Skips the paths for which `is_taken` is true.
-pub fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
+pub(crate) fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
     let device = |path: &str| {
         std::fs::metadata(path)
             .ok()

@@ -6,8 +6,8 @@ use ottla_auth::jaas::{self, Module};
 use ottla_auth::{Keys, Mechanism};
 use ottla_kafka::admin::TopicDescription;
 use ottla_kafka::{Admin, Config, ErrorCode};
-use ottla_link::command::read_keys;
 use ottla_link::links::wait;
+use ottla_service::command::read_keys;
 
 use super::{Result, message, missing};
 use crate::{default_cluster, outages};
@@ -39,7 +39,7 @@ pub(super) struct Service {
     /// The client property with its URL.
     pub key: &'static str,
     /// Its URL under `ottla up`.
-    pub local_url: &'static str,
+    pub(crate) local_url: &'static str,
 }
 
 /// The place of a [`Service`], and the properties for its TLS and login.
@@ -51,7 +51,7 @@ pub(super) struct Endpoint {
         not(feature = "registry"),
         expect(dead_code, reason = "only a registry is optional")
     )]
-    pub is_guessed: bool,
+    pub(crate) is_guessed: bool,
 }
 
 impl ClusterOptions {

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
-use ottla_auth::properties::parse_properties;
-use ottla_link::command::Command;
-use ottla_part::terminal::{or_dash, pluralize, table};
+use ottla_service::command::Command;
+use ottla_service::terminal::{or_dash, pluralize, table};
+use ottla_text::properties::parse_properties;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -180,6 +180,7 @@ impl Worker {
     fn add(&self, file: &str, name: Option<String>, may_replace: bool) -> Result<()> {
         let in_file = |error| format!("{file}: {error}");
         let mut request = parse_request(&read_file(file)?).map_err(in_file)?;
+        super::check_decoded(&request.to_string()).map_err(in_file)?;
         let of_file = request["name"]
             .as_str()
             .or(request["config"]["name"].as_str())
@@ -267,9 +268,14 @@ fn path(name: &str, rest: &str) -> String {
 /// Converts a file to the body of `POST /connectors`. It may be that body, or only its `config`, or
 /// properties. References to config providers stay as they are, for the worker to resolve.
 fn parse_request(text: &str) -> Result<Value> {
-    if text.trim_start().starts_with('{') {
-        let json: Value =
-            serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
+    // Published examples often begin with the file's name in a comment.
+    let is_preamble = |line: &&str| line.trim().is_empty() || line.trim_start().starts_with("//");
+    let skipped = text.lines().take_while(is_preamble).count();
+    let body = text.splitn(skipped + 1, '\n').last().unwrap_or_default();
+    if body.trim_start().starts_with(['{', '/']) {
+        // The empty lines keep the line numbers of an error.
+        let json: Value = serde_json::from_str(&("\n".repeat(skipped) + body))
+            .map_err(|error| format!("it is not JSON: {error}"))?;
         return Ok(if json["config"].is_object() {
             json
         } else {

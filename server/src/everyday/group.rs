@@ -4,8 +4,8 @@ use clap::{Args, Parser, Subcommand, value_parser};
 use ottla_kafka::admin::OffsetSpec;
 use ottla_kafka::{Admin, CommittedOffset, ErrorCode, TopicPartition};
 use ottla_lag::{Report, with_commas};
-use ottla_link::command::Command;
-use ottla_part::terminal::{escape, or_dash, pluralize, table};
+use ottla_service::command::Command;
+use ottla_service::terminal::{escape, or_dash, pluralize, table};
 use serde_json::json;
 
 use super::cluster::{Cluster, ClusterOptions, describe_topic};

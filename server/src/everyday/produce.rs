@@ -8,9 +8,9 @@ use bytes::Bytes;
 use clap::{Parser, value_parser};
 use ottla_kafka::admin::TopicDescription;
 use ottla_kafka::{Admin, BorrowedRecord, Config, ConsumerRecord, Delivery, Producer, Str};
-use ottla_link::command::Command;
 use ottla_link::links::wait;
-use ottla_part::terminal::pluralize;
+use ottla_service::command::Command;
+use ottla_service::terminal::pluralize;
 use tokio::sync::mpsc;
 
 use super::cluster::{ClusterOptions, while_reachable};

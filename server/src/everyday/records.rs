@@ -25,7 +25,7 @@ pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 /// The records of one topic that have a timestamp of `since_ms` or later.
 pub(super) struct Records<'a> {
     pub topic: &'a TopicDescription,
-    pub since_ms: Option<i64>,
+    pub(crate) since_ms: Option<i64>,
     pub config: Config,
 }
 

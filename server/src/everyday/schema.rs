@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, value_parser};
-use ottla_link::command::Command;
-use ottla_part::terminal::table;
-use ottla_schema::registry::{Definition, Error, ErrorKind, HttpRegistry, Registered, Registry};
-use ottla_schema::{Format, Reference};
+use ottla_formats::registry::{Definition, Error, ErrorKind, HttpRegistry, Registered, Registry};
+use ottla_formats::{Format, Reference};
+use ottla_service::command::Command;
+use ottla_service::terminal::table;
 use serde_json::{Value, json};
 
 use super::cluster::{ClusterOptions, Endpoint};
@@ -161,6 +161,11 @@ fn add(
     subject: &str,
     definition: &Definition,
 ) -> Result<()> {
+    // The registry keeps no comments, so those may be in any encoding.
+    if super::check_decoded(&definition.text).is_err() {
+        super::check_decoded(registry.parse(definition).map_err(explain)?.canonical())?;
+    }
+
     let (found, is_new) = match registry.lookup(subject, definition, false) {
         Ok(found) => (found, false),
         Err(error) if error.kind == ErrorKind::Unreachable => return Err(explain(error)),

@@ -9,12 +9,12 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_formats::codec::Codec;
+use ottla_formats::registry::{Definition, Error, ErrorKind, HttpRegistry, Registry, Settings};
+use ottla_formats::topic::{self, Reader};
+use ottla_formats::wire::{self, SchemaId};
 use ottla_kafka::ConsumerRecord;
-use ottla_part::terminal::escape;
-use ottla_schema::codec::Codec;
-use ottla_schema::registry::{Definition, Error, ErrorKind, HttpRegistry, Registry, Settings};
-use ottla_schema::topic::{self, Reader};
-use ottla_schema::wire::{self, SchemaId};
+use ottla_service::terminal::escape;
 
 use super::cluster::{Cluster, Endpoint, Service};
 use super::{Result, message};

@@ -6,9 +6,9 @@ use std::io::{self, BufWriter, IsTerminal as _, StdoutLock, Write as _};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Parser;
 use ottla_kafka::{Admin, ConsumerRecord};
-use ottla_link::command::Command;
 use ottla_link::links::wait;
-use ottla_part::terminal::escape;
+use ottla_service::command::Command;
+use ottla_service::terminal::escape;
 use serde_json::{Value, json};
 
 use super::cluster::{ClusterOptions, describe_topic, while_reachable};

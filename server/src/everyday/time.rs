@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use ottla_link::process::now_ms;
+use ottla_process::now_ms;
 
 use super::Result;
 

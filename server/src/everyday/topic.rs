@@ -9,8 +9,8 @@ use ottla_kafka::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_kafka::protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
 use ottla_kafka::{Admin, Destination, ErrorCode, TopicPartition};
 use ottla_lag::with_commas;
-use ottla_link::command::Command;
-use ottla_part::terminal::{or_dash, pluralize, table};
+use ottla_service::command::Command;
+use ottla_service::terminal::{or_dash, pluralize, table};
 use serde_json::json;
 
 use super::cluster::{ClusterOptions, describe_topic};

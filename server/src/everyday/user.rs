@@ -13,8 +13,8 @@ use ottla_kafka::protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 use ottla_kafka::{Admin, Destination, ErrorCode, Str};
-use ottla_link::command::Command;
-use ottla_part::terminal::{escape, or_dash, pluralize, table};
+use ottla_service::command::Command;
+use ottla_service::terminal::{escape, or_dash, pluralize, table};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
@@ -129,7 +129,7 @@ async fn add(admin: &mut Admin, name: &str) -> Result<()> {
     let password = read_password(name)?;
     // Kafka refuses a request that names a user twice.
     for mechanism in MECHANISMS {
-        let salt = ottla_link::process::nonce().map_err(message)?.into_bytes();
+        let salt = ottla_process::nonce().map_err(message)?.into_bytes();
         let iterations = *ITERATIONS.start();
         let credential = ScramCredentialUpsertion {
             name: name.into(),

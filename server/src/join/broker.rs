@@ -40,7 +40,7 @@ pub(super) struct BrokerClient {
     inbox: Receiver<LinkEvent>,
     clock: Clock,
     /// Whether the cluster's remote store has its marker, by the last report.
-    pub has_marked_store: bool,
+    pub(crate) has_marked_store: bool,
 }
 
 impl BrokerClient {

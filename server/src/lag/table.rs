@@ -1,7 +1,7 @@
 //! The tables of `ottla lag`. A dash stands for a value that is unknown.
 
 use ottla_lag::{Report, Status, duration_in_english, with_commas};
-use ottla_part::terminal::{or_dash, table};
+use ottla_service::terminal::{or_dash, table};
 
 /// Formats a table with one row for each consumer group.
 pub(crate) fn groups_table(report: &Report) -> String {

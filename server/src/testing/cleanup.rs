@@ -27,7 +27,7 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
 /// processes, and removes the directory unless that is to be kept.
 pub(super) struct Workspace {
     pub path: String,
-    pub launcher: Launcher,
+    pub(crate) launcher: Launcher,
     cleanup: Child,
     lock: Option<File>,
 }
@@ -57,7 +57,7 @@ impl Workspace {
         let prefix = if is_kept { KEPT } else { TEMPORARY };
         let path = format!(
             "{absolute}/{prefix}{:032x}",
-            ottla_link::process::rng().uuid().as_u128()
+            ottla_process::rng().uuid().as_u128()
         );
         let mut launcher = Launcher::of_this_binary()?;
         let cleanup = launcher.spawn(super::CLEANUP, &["test", super::CLEANUP, &path]);

@@ -21,8 +21,8 @@ const POLL: Duration = Duration::from_millis(5);
 /// The node processes of a test cluster, with their proxies and fault rules. The methods take a
 /// node's index, which is one below its id.
 pub(super) struct Cluster {
-    pub plan: Plan,
-    pub rules: Arc<Rules>,
+    pub(crate) plan: Plan,
+    pub(crate) rules: Arc<Rules>,
     launcher: Launcher,
     nodes: Vec<Mutex<Node>>,
 }

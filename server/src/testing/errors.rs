@@ -26,7 +26,7 @@ pub(super) type ResponseRewrite = Box<dyn FnOnce(Bytes) -> Option<Bytes> + Send 
 /// An error that the test proxy is to inject into a response, because the request matched a fault
 /// rule. It may be limited to one topic.
 pub(super) struct ErrorInjection {
-    pub api: ApiKey,
+    pub(crate) api: ApiKey,
     pub version: i16,
     pub error: ErrorCode,
     pub topic: Option<TopicFilter>,

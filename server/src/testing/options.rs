@@ -1,7 +1,7 @@
 //! The command line of `ottla test`, which is checked before anything starts.
 
 use ottla_node::controller::names;
-use ottla_part::options::{self, Overrides};
+use ottla_service::options::{self, Overrides};
 
 use super::rules::Rule;
 use crate::parts::{self, PARTS};
@@ -14,20 +14,20 @@ pub(super) struct Options {
     pub nodes: u8,
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub port: Option<u16>,
-    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PARTS.map(|part| part.name))]
-    pub with: Vec<String>,
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = PARTS.map(|part| part.name))]
+    pub(crate) with: Vec<String>,
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = Topic::parse)]
     pub topics: Vec<Topic>,
     #[arg(long = "user", value_name = "NAME:PASSWORD")]
     logins: Vec<String>,
     #[arg(skip)]
-    pub users: Vec<User>,
+    pub(crate) users: Vec<User>,
     #[arg(long = "rule", value_name = "KEY=VALUE,…", value_parser = Rule::from_pairs)]
-    pub rules: Vec<Rule>,
+    pub(crate) rules: Vec<Rule>,
     #[command(flatten)]
     pub overrides: Overrides,
     #[arg(long)]
-    pub keep: bool,
+    pub(crate) keep: bool,
     #[arg(last = true)]
     pub command: Vec<String>,
 }
@@ -73,7 +73,7 @@ impl Options {
             .find(|part| options.wants(part.name) && parts::command(part.command).is_none())
         {
             Some(part) => Err(format!(
-                "--with {}: this binary was built without that part",
+                "--with {}: this binary was built without that service",
                 part.name
             )),
             None => Ok(options),

@@ -21,7 +21,7 @@ const CLIENT_ID: &str = "ottla-test";
 /// A consumer group member's id, client id and static instance id.
 pub(super) struct Member {
     pub id: Str,
-    pub client_id: Str,
+    pub(crate) client_id: Str,
     instance_id: Option<Str>,
 }
 

@@ -55,7 +55,7 @@ enum Fault {
 pub(super) struct Faults {
     /// The error, and the topic to which it is limited.
     pub error: Option<(ErrorCode, Option<TopicFilter>)>,
-    pub loses_response: bool,
+    pub(crate) loses_response: bool,
     pub delay: Duration,
 }
 

@@ -38,8 +38,8 @@ pub(super) struct Plan {
     pub files: Vec<String>,
     pub parts: Vec<PlannedPart>,
     /// The URL of each part, and that of PostgreSQL's protocol.
-    pub urls: Vec<(&'static str, String)>,
-    pub control: ReservedPort,
+    pub(crate) urls: Vec<(&'static str, String)>,
+    pub(crate) control: ReservedPort,
     ports_of_parts: Vec<ReservedPort>,
 }
 
@@ -296,6 +296,7 @@ impl Plan {
             set(key, value);
         }
         set("ottla.log.reserve.bytes", "0");
+        set("ottla.log.sync", "none");
 
         // A controller's registration may hold up its fetches so long. A fetch itself waits 500 ms.
         set("controller.quorum.request.timeout.ms", "700");
@@ -342,7 +343,7 @@ impl Plan {
             })
         });
         let options = FormatOptions {
-            cluster_id: Some(ottla_link::process::rng().uuid().to_string()),
+            cluster_id: Some(ottla_process::rng().uuid().to_string()),
             users: credentials.collect::<Result<_, _>>()?,
             ..FormatOptions::default()
         };

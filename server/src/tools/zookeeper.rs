@@ -2,11 +2,11 @@
 
 use ottla_broker::node::znodes::Session;
 use ottla_link::link::Dialer;
-use ottla_link::text;
 use ottla_link::tls::Connector;
-use ottla_node::config::parse_properties;
 use ottla_node::config::zookeeper::servers;
 use ottla_node::security::Keys;
+use ottla_process::text;
+use ottla_text::properties::parse_properties;
 
 use crate::java_options;
 

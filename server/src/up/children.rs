@@ -272,7 +272,7 @@ impl Supervisor {
             if let Ok(Some(status)) = child.process.try_wait() {
                 return Some(status.to_string());
             } else if self.urls_of_peers() != *peers {
-                return Some("to use a part that has got its port".into());
+                return Some("to use a service that has got its port".into());
             }
             let is_ready = matches!(child.socket.read(&mut [0]), Ok(1));
             if is_ready || poll == QUICK_POLL && started.elapsed() > START_MAX {

@@ -11,10 +11,10 @@ use ottla_kafka::{Admin, Config};
 use ottla_link::credentials::jaas_file;
 use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::links::wait;
-use ottla_link::process::nonce;
 use ottla_node::config::BrokerConfig;
 use ottla_node::security::jaas::{self, Module};
 use ottla_node::security::{Keys, Mechanism};
+use ottla_process::nonce;
 use tokio::time::{sleep, timeout};
 
 use super::{PlannedPart, built_in, plan};

@@ -1,9 +1,9 @@
 //! The settings that connect the parts of `ottla up` to their node and to each other.
 
-use ottla_link::process::create_default_folder;
 use ottla_link::tls::CLIENT_AUTH;
 use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol, is_wildcard};
 use ottla_node::security::Keys;
+use ottla_process::create_default_folder;
 
 use super::PlannedPart;
 use super::logins::{self, Login};
@@ -108,7 +108,7 @@ impl PlannedPart {
             node.security_protocol(listener).has_sasl() || needs_certificate(node, listener);
         if needs_login && self.login.is_none() && !self.sets_security_protocol() {
             eprintln!(
-                "The part {} is skipped: the listener {listener} takes no password, and the part has no security.protocol.",
+                "The service {} is skipped: the listener {listener} takes no password, and the service has no security.protocol.",
                 self.part.name
             );
             return false;

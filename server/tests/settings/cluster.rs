@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, SystemTime};
 
-use ottla_log::record::{Batch, BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -23,6 +22,7 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest,
 };
 use ottla_protocol::{ErrorCode, Records, Request};
+use ottla_record::{Batch, BatchBuilder, BatchOptions, Compressors, batches};
 
 use super::client::{Client, HANG};
 use crate::ports::free_port;

@@ -3,7 +3,6 @@
 use ottla_base::rng::Rng;
 use ottla_client::Target;
 use ottla_link::link::{Dialer, connect};
-use ottla_log::record::{Batch, BatchBuilder, BatchOptions, CompressionType, TimestampType};
 use ottla_node::security::Keys;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -12,6 +11,7 @@ use ottla_protocol::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest, FindCoordinatorRequest,
     ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
 };
+use ottla_record::{Batch, BatchBuilder, BatchOptions, CompressionType, TimestampType};
 
 use super::client::{Client, block_on, frame, is_served};
 use super::cluster::{Cluster, END, LAST_TIERED, LOCAL_START, Resource, START, now_ms};

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ottla_log::cleaner::{CleanerLimits, Cleaning};
-use ottla_log::record::{Batch, BatchHeader, Compressors, Record, batches};
 use ottla_log::{Log, LogStore as _, MemoryStore};
+use ottla_record::{Batch, BatchHeader, Compressors, Record, batches};
 use ottla_tests::program::run;
 use ottla_tests::recorded;
 

@@ -8,11 +8,11 @@ use std::process::Command;
 
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_log::record::{
+use ottla_log::{AppendBatch, AppendOrigin, Log, LogConfig, LogStore as _, MemoryStore, OpenLog};
+use ottla_record::{
     Batch, BatchBuilder, BatchOptions, CompressionType, Compressors, EndTxnMarker, HeaderRef,
     TimestampType,
 };
-use ottla_log::{AppendBatch, AppendOrigin, Log, LogConfig, LogStore as _, MemoryStore, OpenLog};
 use ottla_tests::program::{command, previous_class_path};
 
 pub const DIR: &str = "topic-0";

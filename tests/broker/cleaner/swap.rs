@@ -1,5 +1,5 @@
 //! A swap that was interrupted, at every step of it: both open the directory and must find the same
-//! log.
+//! log, once the first old segment has gone.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use ottla_log::cleaner::{CleanerLimits, Cleaning};
 use ottla_log::memory::{Inode, MemorySlice};
-use ottla_log::record::Compressors;
 use ottla_log::store::{Entry, StoreError};
 use ottla_log::{Log, LogConfig, LogStore, MemoryStore, OpenLog};
+use ottla_record::Compressors;
 use ottla_tests::program::run;
 use ottla_tests::recorded;
 
@@ -170,7 +170,13 @@ fn an_interrupted_swap_ends_as_apache_kafka_ends_it() {
                 .filter_map(|name| name.split_once('.'))
                 .map(|(_, suffix)| suffix.to_owned()),
         );
+        let before = names(&mut state.store, ".log");
         drop(open(&mut state.store, &state.config));
+        if !names(&mut state.store, ".log.swap.set-aside").is_empty() {
+            // Apache Kafka completes this swap too, although it could be a stale one.
+            assert_eq!(names(&mut state.store, ".log"), before, "{}", state.name);
+            continue;
+        }
 
         let mut theirs = load(&place.join(DIR));
         for suffix in [".log", ".txnindex", ".swap", ".cleaned"] {

@@ -14,6 +14,8 @@ pub struct Known {
     pub why: &'static str,
 }
 
+const FOLLOWS: &str = "two of three replicas have to be in sync, unless the user says otherwise";
+
 pub const KNOWN: &[Known] = &[
     Known {
         family: "removed-versions",
@@ -28,5 +30,19 @@ pub const KNOWN: &[Known] = &[
         labels: &["plain", "inside", "read back"],
         paths: &["ErrorCode", "BaseOffset", "Partition", "Records"],
         why: "Apache Kafka numbers such messages anew; here they are CORRUPT_MESSAGE",
+    },
+    Known {
+        family: "elsewhere",
+        scenario: "administration",
+        labels: &["create with 3 replicas"],
+        paths: &["min.insync.replicas"],
+        why: FOLLOWS,
+    },
+    Known {
+        family: "elsewhere",
+        scenario: "administration by the controller",
+        labels: &["create with 3 replicas"],
+        paths: &["min.insync.replicas"],
+        why: FOLLOWS,
     },
 ];

@@ -4,10 +4,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ottla_log::record::{CompressionType, entries};
 use ottla_protocol::messages::AlterConfigsRequest;
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::{Str, Uuid};
+use ottla_record::{CompressionType, entries};
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::kafka_3::{Kafka3, RELEASE};
 use ottla_tests::peer::{Kind, Peer};

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_log::record::{CompressionType, Compressors, batches};
 use ottla_node::broker::api::kept_from;
 use ottla_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DeleteTopicsRequest, DescribeAclsRequest, FetchRequest,
@@ -10,6 +9,7 @@ use ottla_protocol::messages::{
     delete_acls_request::DeleteAclsFilter, fetch_request::FetchPartition,
 };
 use ottla_protocol::{ApiKey, Records};
+use ottla_record::{CompressionType, Compressors, batches};
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::kafka_3::{Kafka3, RELEASE};
 use ottla_tests::peer::{Kind, Peer};

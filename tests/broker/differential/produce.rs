@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_log::record::{CompressionType, Compressors};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, MetadataRequest, ProduceRequest};
 use ottla_protocol::{ApiKey, Records, Str, Uuid};
+use ottla_record::{CompressionType, Compressors};
 use ottla_tests::batch::Batch;
 
 use crate::differential::family;

@@ -1,6 +1,5 @@
 //! Share groups beyond membership: sessions, records and their acknowledgements, offsets, state.
 
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -17,6 +16,7 @@ use ottla_protocol::messages::{
     read_share_group_state_summary_request as summary, write_share_group_state_request as write,
 };
 use ottla_protocol::{ApiKey, Records, Str, Uuid};
+use ottla_record::{Compressors, batches};
 use ottla_tests::batch::Batch;
 
 use crate::differential::consumer_groups::configured;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;
-use ottla_log::record::{BatchBuilder, BatchOptions, CompressionType, Compressors};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{FetchRequest, JoinGroupRequest, MetadataRequest, ProduceRequest};
+use ottla_record::{BatchBuilder, BatchOptions, CompressionType, Compressors};
 use ottla_tests::wire::frame;
 
 use crate::hostile::{IDLE, SLOW_READERS, SLOW_WRITERS};

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{FetchRequest, InitProducerIdRequest, MetadataRequest};
+use ottla_record::{Compressors, batches};
 use ottla_tests::batch::Batch;
 use ottla_tests::load::Client;
 

@@ -6,7 +6,7 @@
 use std::process::Command;
 
 use bytes::Bytes;
-use ottla_tests::fuzz::Broker;
+use ottla_fuzz_entries::Broker;
 
 use super::node::Node;
 use super::requests::{Case, Shape};

@@ -123,7 +123,7 @@ fn a_fetch_session_keeps_no_name_that_no_topic_can_have() {
 fn a_request_about_the_quorum_has_no_more_elements_than_others() {
     // Without an authorizer, which would read the request first.
     let mut node = Node {
-        broker: ottla_tests::fuzz::Broker::start(&[]),
+        broker: ottla_fuzz_entries::Broker::start(&[]),
         topic_id: Default::default(),
     };
     node.broker.connect(Client::Admin.id(), "PLAINTEXT");

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
+use ottla_fuzz_entries::Broker;
 use ottla_protocol::messages::*;
 use ottla_protocol::{Ref, Request, Str, Struct, Uuid};
 use ottla_tests::batch::Batch;
-use ottla_tests::fuzz::Broker;
 use ottla_tests::wire;
 
 pub const TOPIC: &str = "t";

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_fuzz_entries::empty;
 use ottla_node::broker::api;
 use ottla_protocol::{
     ApiKey, Encoder, Field, Kind, Message as _, Mut, Records, RequestHeader, Schema, Struct, Uuid,
 };
 use ottla_tests::batch::Batch;
-use ottla_tests::fuzz::empty;
 
 use crate::request_bounds::node::*;
 

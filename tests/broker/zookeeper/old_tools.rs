@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_tests::peer::Kind;
 use ottla_tests::program::{command, from_base64, java_with, run_with};
 use ottla_tests::wait::Wait;
-use ottla_tools::json::Json;
+use serde_json::Value;
 
 use crate::zookeeper::client::Client;
 use crate::zookeeper::peer::{ZooKeeper, jars, java};
@@ -378,34 +378,26 @@ fn comparable(said: &str) -> Vec<String> {
 
 /// JSON with its members and objects in order, without ids and times.
 fn masked(data: &str) -> String {
-    fn mask(json: Json) -> Json {
+    fn mask(json: Value) -> Value {
         match json {
-            Json::Object(mut members) => {
-                members.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-                let is_own = |name: &str| matches!(name, "timestamp" | "id" | "leader_epoch");
-                let members = members.into_iter();
-                let mask = |(name, value): (String, Json)| {
-                    if is_own(&name) {
-                        (name, Json::Word("…".into()))
-                    } else {
-                        (name, mask(value))
-                    }
+            Value::Object(members) => {
+                let mask = |(name, value): (String, Value)| match &*name {
+                    "timestamp" | "id" | "leader_epoch" => (name, "…".into()),
+                    _ => (name, mask(value)),
                 };
-                Json::Object(members.map(mask).collect())
+                members.into_iter().map(mask).collect()
             }
-            Json::List(items) => {
-                let mut items: Vec<Json> = items.into_iter().map(mask).collect();
-                if items.iter().all(|item| matches!(item, Json::Object(_))) {
-                    items.sort_unstable_by_key(Json::to_string);
+            Value::Array(items) => {
+                let mut items: Vec<Value> = items.into_iter().map(mask).collect();
+                if items.iter().all(Value::is_object) {
+                    items.sort_unstable_by_key(Value::to_string);
                 }
-                Json::List(items)
+                items.into()
             }
             // A credential has a salt of its own.
-            Json::Text(text) if text.starts_with("salt=") => {
-                Json::Text(text.rsplit(',').next().unwrap_or_default().to_owned())
-            }
+            Value::String(text) if text.starts_with("salt=") => text.rsplit(',').next().into(),
             other => other,
         }
     }
-    Json::parse(data).map_or_else(|| data.to_owned(), |json| mask(json).to_string())
+    serde_json::from_str(data).map_or_else(|_| data.to_owned(), |json| mask(json).to_string())
 }

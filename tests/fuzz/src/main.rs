@@ -4,10 +4,10 @@
 use std::sync::OnceLock;
 
 use libfuzzer_sys::fuzz_target;
-use ottla_tests::fuzz::Entry;
+use ottla_fuzz_entries::Entry;
 
 const ENTRIES: &[&[Entry]] = &[
-    ottla_tests::fuzz::ENTRIES,
+    ottla_fuzz_entries::ENTRIES,
     ottla_connect::fuzz::ENTRIES,
     ottla_connect_api::fuzz::ENTRIES,
     ottla_connectors::fuzz::ENTRIES,
@@ -16,7 +16,7 @@ const ENTRIES: &[&[Entry]] = &[
     ottla_lake::fuzz::ENTRIES,
     ottla_playground_parts::fuzz::ENTRIES,
     ottla_registry::fuzz::ENTRIES,
-    ottla_schema::fuzz::ENTRIES,
+    ottla_formats::fuzz::ENTRIES,
     ottla_sql::fuzz::ENTRIES,
     ottla_sql_server::fuzz::ENTRIES,
 ];

@@ -1,8 +1,8 @@
 //! The console's parsers, as functions of any bytes.
 
-use ottla_log::record::Record;
 use ottla_protocol::Bytes;
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_record::Record;
 
 use crate::model::records::content::DecodeOptions;
 use crate::model::records::fetched::{FetchedRecords, Step};

@@ -3,7 +3,7 @@
 pub(crate) use std::rc::Rc;
 
 pub(crate) use futures_util::future::join_all;
-pub(crate) use ottla_schema::json::Json;
+pub(crate) use ottla_formats::json::Json;
 pub(crate) use yew::prelude::*;
 
 pub(crate) use crate::browser::kafka::Destination;

@@ -24,7 +24,7 @@ use super::editor::Edit;
 use super::parts::emits;
 use super::terminal::Typed;
 use crate::draw::Hues;
-use crate::i18n::Text;
+use crate::i18n::{Text, shared};
 use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media, window};
 use crate::infra::frame::now_ms;
 use crate::infra::resize::Watch;
@@ -311,7 +311,7 @@ impl Component for App {
         let resumes = recording.is_none() && !settings.is_attached && work.is_some();
         let recording = if resumes { work } else { recording };
         settings.reruns &= !resumes;
-        settings.apply(settings.lang.text(Text::Title));
+        settings.apply(settings.lang.text(shared::TITLE));
 
         // Nothing is known of a real cluster before its first response.
         let view = if settings.is_attached {
@@ -439,7 +439,7 @@ impl Component for App {
         match msg {
             Msg::Arrived(arrival) => return self.handle_worker_message(ctx, arrival),
             Msg::Settings(settings) => {
-                settings.apply(settings.lang.text(Text::Title));
+                settings.apply(settings.lang.text(shared::TITLE));
                 if settings.is_presented {
                     document::blur();
                 }
@@ -501,7 +501,7 @@ impl Component for App {
             }
             Msg::Tab(tab) => {
                 self.settings.tab = tab;
-                self.settings.apply(self.settings.lang.text(Text::Title));
+                self.settings.apply(self.settings.lang.text(shared::TITLE));
                 self.look();
             }
             Msg::Command(text) => {
@@ -580,7 +580,7 @@ impl Component for App {
             Msg::CopyLink { reruns } => {
                 self.settings.reruns = reruns;
                 self.has_copied = false;
-                self.settings.apply(self.text(Text::Title));
+                self.settings.apply(self.text(shared::TITLE));
                 self.send(&Command::Record);
             }
             Msg::Copied(has_copied) => self.has_copied = has_copied,

@@ -4,7 +4,7 @@ use yew::prelude::*;
 
 use super::ClusterProps;
 use super::parts::{button, element, emits, icon, words};
-use crate::i18n::Text;
+use crate::i18n::{Text, shared, t};
 use crate::playground::{BrokerView, Operation, Subject};
 
 /// Renders a broker's header, with its name, state and actions. `cut` names the broker's network
@@ -40,13 +40,17 @@ pub fn head(props: &ClusterProps, broker: &BrokerView, cut: Option<&str>) -> Htm
         .map(|operation| action(self::name(operation), command(broker, operation)))
         .collect();
     actions.push(action(
-        Text::Configure,
+        t("설정 열기", "Edit config"),
         format!("nano /opt/kafka/config/server-{id}.properties"),
     ));
 
     let summary = vec![
         icon("dots", "M3 8h0M8 8h0M13 8h0"),
-        words("span", "unseen", &lang.fill(Text::Actions, &[&id])),
+        words(
+            "span",
+            "unseen",
+            &lang.fill(t("브로커 {0} 메뉴", "Menu of broker {0}"), &[&id]),
+        ),
     ];
     let menu = element(
         "details",
@@ -74,10 +78,10 @@ pub fn is_unwell(broker: &BrokerView) -> bool {
 fn states(broker: &BrokerView) -> impl Iterator<Item = Text> {
     let is_joining = broker.is_fenced && !is_unwell(broker);
     let all = [
-        (!broker.is_running, Text::BrokerDown),
-        (broker.is_paused, Text::BrokerPaused),
-        (broker.is_cut_off, Text::BrokerCutOff),
-        (is_joining, Text::BrokerJoining),
+        (!broker.is_running, shared::BROKER_DOWN),
+        (broker.is_paused, t("일시 정지", "paused")),
+        (broker.is_cut_off, t("연결 끊김", "cut off")),
+        (is_joining, t("합류 중", "joining")),
     ];
     all.into_iter().filter(|(is, _)| *is).map(|(_, text)| text)
 }
@@ -103,13 +107,13 @@ fn operations(broker: &BrokerView) -> impl Iterator<Item = Operation> {
 /// Returns the label of an operation on a broker, such as killing or pausing it.
 fn name(operation: Operation) -> Text {
     match operation {
-        Operation::Kill => Text::Kill,
-        Operation::Stop => Text::Stop,
-        Operation::Start => Text::Start,
-        Operation::Pause => Text::PauseBroker,
-        Operation::Resume => Text::Resume,
-        Operation::CutOff => Text::CutOff,
-        Operation::Reconnect => Text::Reconnect,
+        Operation::Kill => t("강제 종료", "Kill"),
+        Operation::Stop => t("종료", "Stop"),
+        Operation::Start => t("시작", "Start"),
+        Operation::Pause => t("일시 정지", "Pause"),
+        Operation::Resume => t("재개", "Resume"),
+        Operation::CutOff => t("연결 끊기", "Cut off"),
+        Operation::Reconnect => t("연결", "Reconnect"),
     }
 }
 

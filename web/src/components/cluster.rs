@@ -10,7 +10,7 @@ use super::steps::CREATE_TOPIC;
 use super::{broker, lane, reader};
 use crate::caption::wording;
 use crate::draw::{Flag, Hues, Px, Scale, readers, shorten};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::infra::document::set_variable;
 use crate::infra::seen::use_seen;
 use crate::layout::{Layout, NAME_MAX};
@@ -106,7 +106,7 @@ fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
             "div",
             class,
             if column.is_folded {
-                lang.text(Text::NoReplica)
+                lang.text(shared::NO_REPLICA)
             } else {
                 ""
             },
@@ -121,7 +121,7 @@ fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
     }
 
     if !spare.is_empty() {
-        spare += &format!(": {}", lang.text(Text::NoReplica));
+        spare += &format!(": {}", lang.text(shared::NO_REPLICA));
     }
 
     let topics = if layout.topics.is_empty() {
@@ -129,7 +129,14 @@ fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
             "div",
             "empty",
             vec![
-                words("p", "", lang.text(Text::NoTopicWhy)),
+                words(
+                    "p",
+                    "",
+                    lang.pick(
+                        "토픽을 만들면 파티션이 한 줄씩 나타나고, 레코드가 칸으로 쌓입니다.",
+                        "Create one: its partitions appear as rows, and its records as cells.",
+                    ),
+                ),
                 types(CREATE_TOPIC, &props.on_type),
             ],
         )
@@ -306,7 +313,7 @@ fn topic(
     let name = html! {
         <button onclick={emits(&props.on_fold, topic.name.clone())} title={topic.name.clone()} aria-expanded={(!is_folded).to_string()}>
             { words("code", "", &shorten(&topic.name, NAME_MAX)) }
-            { words("span", "", &lang.fill(if topic.internal { Text::Internal } else { Text::Replicas }, &[&replicas])) }
+            { words("span", "", &lang.fill(if topic.internal { t("내부 토픽", "internal") } else { t("복제본 {0}개", "{0 replica}") }, &[&replicas])) }
         </button>
     };
 
@@ -432,7 +439,7 @@ fn partition_heading(row: &Row) -> Html {
         index,
     });
     let state = if leader < 0 {
-        row.lang.fill(Text::NoLeader, &[])
+        row.lang.fill(shared::NO_LEADER, &[])
     } else {
         format!("ISR {}/{}", isr.len(), replicas.len())
     };
@@ -465,7 +472,7 @@ fn partition_heading(row: &Row) -> Html {
         parts.push(words(
             "span",
             "less lost",
-            &row.lang.fill(Text::LostCount, &[&lost]),
+            &row.lang.fill(shared::LOST_COUNT, &[&lost]),
         ));
     }
 

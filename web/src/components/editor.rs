@@ -6,7 +6,7 @@ use web_sys::HtmlTextAreaElement;
 use yew::prelude::*;
 
 use super::parts::{CROSS, button, element, emits, may_emit, region, sign_button, words};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared};
 use crate::infra::address::window;
 use crate::infra::document;
 
@@ -114,7 +114,7 @@ fn top_bar(
         ),
         sign_button(
             "close",
-            lang.text(Text::Close),
+            lang.text(shared::CLOSE),
             CROSS,
             emits(on_edit, Edit::Close),
         ),

@@ -8,7 +8,7 @@ use yew::prelude::*;
 
 use crate::components::parts::{choice, drawing, element, emits, group, region, words};
 use crate::components::wire::outline;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared};
 use crate::pace;
 use crate::playground::{Detail, FieldView, FrameView, HistoryView, Place, Subject};
 
@@ -65,8 +65,17 @@ pub fn Frames(props: &FramesProps) -> Html {
         Some(frame) => {
             html! { <Frame key={frame.said.flight.number} {lang} frame={frame.clone()} /> }
         }
-        None if props.history.frames.is_empty() => words("p", "hint", lang.text(Text::NothingSaid)),
-        None => words("p", "hint", lang.text(Text::ChooseMessage)),
+        None if props.history.frames.is_empty() => {
+            words("p", "hint", lang.text(shared::NOTHING_SAID))
+        }
+        None => words(
+            "p",
+            "hint",
+            lang.pick(
+                "메시지를 고르면 바이트와 필드가 나옵니다.",
+                "Choose a message to see its bytes and fields.",
+            ),
+        ),
     };
     element(
         "div",
@@ -75,7 +84,7 @@ pub fn Frames(props: &FramesProps) -> Html {
             region(
                 "nav",
                 "choices-of",
-                lang.text(Text::Messages),
+                lang.pick("메시지", "Messages"),
                 choices.collect(),
             ),
             frame,
@@ -189,7 +198,7 @@ fn Frame(props: &FrameProps) -> Html {
             "h2",
             "",
             vec![
-                lang.text(Text::BytesOfMessage).into(),
+                lang.pick("바이트", "Bytes").into(),
                 words("small", "", &format!("{} B", frame.bytes.len())),
             ],
         ),
@@ -220,7 +229,7 @@ fn Frame(props: &FrameProps) -> Html {
         )
     });
     let fields = vec![
-        words("h2", "", lang.text(Text::Fields)),
+        words("h2", "", lang.pick("필드", "Fields")),
         html! { <div ref={place}>{ for fields }</div> },
     ];
 

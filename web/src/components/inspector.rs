@@ -3,7 +3,7 @@
 use yew::prelude::*;
 
 use super::parts::{CROSS, element, region, sign_button, types, words};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared};
 use crate::playground::Detail;
 
 /// Renders the panel with the details of the selected item, including any table and files.
@@ -13,7 +13,7 @@ pub fn inspector(
     on_close: Callback<MouseEvent>,
     on_command: &Callback<String>,
 ) -> Html {
-    let close = sign_button("close", lang.text(Text::Close), CROSS, on_close);
+    let close = sign_button("close", lang.text(shared::CLOSE), CROSS, on_close);
     let facts = detail
         .facts
         .iter()
@@ -64,7 +64,7 @@ pub fn inspector(
             )
         });
         parts.extend([
-            words("h3", "", lang.text(Text::Files)),
+            words("h3", "", lang.pick("파일", "Files")),
             element("ul", "files", files.collect()),
         ]);
     }
@@ -78,5 +78,10 @@ pub fn inspector(
             .map(|command| types(command, on_command))
             .collect(),
     ));
-    region("section", "inspector", lang.text(Text::Inspector), parts)
+    region(
+        "section",
+        "inspector",
+        lang.pick("자세히", "Details"),
+        parts,
+    )
 }

@@ -9,7 +9,7 @@ use crate::components::parts::{
 };
 use crate::components::steps::DESCRIBE_GROUP;
 use crate::draw::{generation, insert_sorted};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::infra::resize::use_width;
 use crate::lags::lags;
 use crate::overview::describe_group;
@@ -60,9 +60,12 @@ pub fn JudgedLag(JudgedLagProps { lag, annotations }: &JudgedLagProps) -> Html {
         match verdicts
             .find(|verdict| verdict.topic == offset.topic && verdict.partition == offset.partition)
         {
-            _ if offset.lag <= 0 => ("OK", lag.lang.text(Text::CaughtUp)),
+            _ if offset.lag <= 0 => ("OK", lag.lang.pick("다 읽었습니다", "all is read")),
             Some(verdict) => (&verdict.status, &verdict.reason),
-            None => ("OK", lag.lang.text(Text::CatchingUp)),
+            None => (
+                "OK",
+                lag.lang.pick("따라가는 중입니다", "it is catching up"),
+            ),
         }
     })
 }
@@ -82,8 +85,15 @@ fn groups(
 
     let Some(group) = group else {
         let parts = vec![
-            words("h2", "", lang.text(Text::NoGroup)),
-            words("p", "", lang.text(Text::NoGroupWhy)),
+            words("h2", "", lang.text(shared::NO_GROUP)),
+            words(
+                "p",
+                "",
+                lang.pick(
+                    "그룹으로 읽기 시작하면 커밋한 오프셋과 랙이 여기에 나옵니다.",
+                    "Once a group consumes, its committed offsets and its lag show here.",
+                ),
+            ),
             types(DESCRIBE_GROUP, &props.on_type),
         ];
         return element("div", "lags", vec![element("div", "empty", parts)]);
@@ -112,7 +122,7 @@ fn groups(
             "{} · {} · {} {}",
             other.state,
             other.members.len(),
-            props.lang.text(Text::Lag),
+            props.lang.text(shared::LAG),
             lag(other)
         );
         choice(
@@ -131,19 +141,19 @@ fn groups(
     let facts = format!(
         "generation {} · assignor {assignor} · {} {}",
         generation(group.generation),
-        props.lang.text(Text::Lag),
+        props.lang.text(shared::LAG),
         lag(group)
     );
     let heads = [
-        Text::Partition,
-        Text::Member,
-        Text::Committed,
-        Text::Position,
-        Text::LogEnd,
-        Text::Records,
-        Text::Lag,
-        Text::LastMinute,
-        Text::Verdict,
+        shared::PARTITION,
+        t("멤버", "member"),
+        t("커밋", "committed"),
+        t("읽는 위치", "position"),
+        shared::LOG_END,
+        shared::RECORDS,
+        shared::LAG,
+        t("최근 60 s", "last 60 s"),
+        t("판정", "verdict"),
     ];
 
     let heads = element(
@@ -176,7 +186,11 @@ fn groups(
                 element("tbody", "", rows.collect()),
             ],
         ),
-        words("h3", "", lang.text(Text::WhoHadWhat)),
+        words(
+            "h3",
+            "",
+            lang.pick("파티션 할당 이력", "Assignment history"),
+        ),
         html! { <Shares {past} now_us={props.now_us} {names} /> },
         types(&describe, &props.on_type),
     ];
@@ -188,7 +202,7 @@ fn groups(
             region(
                 "nav",
                 "choices-of",
-                lang.text(Text::Groups),
+                lang.text(shared::GROUPS),
                 choices.collect(),
             ),
             element("div", "chosen", parts),

@@ -8,7 +8,7 @@ use crate::draw::{
     Labels, Lane, Missing, Scale, Strip, fit, format_key_value, letters, mono_width, shows_value,
     text_width,
 };
-use crate::i18n::Text;
+use crate::i18n::{shared, t};
 use crate::playground::{CellView, Fate, ReplicaView, Subject};
 
 /// Room for the broker's name left of a lane, where replicas are stacked.
@@ -171,19 +171,19 @@ impl Replica<'_> {
         let epoch = partition.leader_epoch;
         match (self.leads, former_leader) {
             (true, Some(_)) => {
-                write("strong", lang.text(Text::Leader));
+                write("strong", lang.text(shared::LEADER));
                 write("news", &format!("epoch {} → {epoch}", epoch - 1));
             }
             (true, None) => {
-                write("strong", lang.text(Text::Leader));
+                write("strong", lang.text(shared::LEADER));
                 write("dim detail", &format!("epoch {epoch}"));
             }
             (false, _) => write(
                 "dim",
                 lang.text(if has_led {
-                    Text::FormerLeader
+                    t("이전 리더", "former leader")
                 } else {
-                    Text::Follower
+                    shared::FOLLOWER
                 }),
             ),
         }
@@ -261,7 +261,7 @@ impl Replica<'_> {
                 "fault end halo",
                 width - 6.0,
                 13.5,
-                lang.text(Text::BrokerDown),
+                lang.text(shared::BROKER_DOWN),
             )
         } else {
             label(
@@ -314,7 +314,7 @@ impl Replica<'_> {
         }
 
         if let Some((x, _)) = lane.ghosts.first() {
-            let text = self.row.lang.text(Text::LostRecord);
+            let text = self.row.lang.text(shared::LOST_RECORD);
             let edges = [
                 x + 5.0,
                 lane.high_watermark_x + 8.0,
@@ -608,9 +608,9 @@ impl Replica<'_> {
             let (from, first) = run.first()?;
             let to = run.last()?.0 + self.scale.cell;
             let (class, text) = match self.log.fate(first)? {
-                Fate::Open => ("transaction open", Text::StillOpen),
-                Fate::Committed => ("transaction", Text::WasCommitted),
-                Fate::Aborted => ("transaction", Text::WasAborted),
+                Fate::Open => ("transaction open", t("아직 열림", "open")),
+                Fate::Committed => ("transaction", t("커밋됨", "committed")),
+                Fate::Aborted => ("transaction", t("abort됨", "aborted")),
             };
             Some(self.bracket(class, *from, to, self.row.lang.text(text)))
         };
@@ -671,7 +671,7 @@ impl Replica<'_> {
             let Some(x) = x_of(flag.committed.or(flag.first).or(flag.position)) else {
                 continue;
             };
-            let lag = format!("{} {}", self.row.lang.text(Text::Lag), flag.lag);
+            let lag = format!("{} {}", self.row.lang.text(shared::LAG), flag.lag);
             let end = self.lane.high_watermark_x;
             if flag.lag > 0 {
                 let edges = [end + 15.0, end + 5.0, end - 5.0 - text_width(&lag)];

@@ -9,7 +9,7 @@ use yew::prelude::*;
 
 use crate::components::parts::{element, words};
 use crate::draw::shorten;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared};
 use crate::playground::{CellView, PartitionView, ReplicaView, View};
 
 /// The shortest time between two updates.
@@ -36,13 +36,13 @@ pub fn Mirror(props: &MirrorProps) -> Html {
 fn table(lang: Lang, view: &View) -> Html {
     let topics = view.topics.iter().filter(|topic| !topic.internal);
     let heads = [
-        lang.text(Text::Partition),
+        lang.text(shared::PARTITION),
         lang.pick("브로커", "broker"),
         "ISR",
-        lang.text(Text::LogStart),
+        lang.pick("로그 시작", "log start"),
         "high watermark",
-        lang.text(Text::LogEnd),
-        lang.text(Text::Records),
+        lang.text(shared::LOG_END),
+        lang.text(shared::RECORDS),
     ];
     let heads = element(
         "tr",
@@ -63,7 +63,7 @@ fn table(lang: Lang, view: &View) -> Html {
     }
 
     let table = vec![
-        words("caption", "", lang.text(Text::Cluster)),
+        words("caption", "", lang.text(shared::CLUSTER)),
         element("thead", "", vec![heads]),
         element("tbody", "", rows),
     ];
@@ -113,9 +113,9 @@ fn row(lang: Lang, topic: &str, partition: &PartitionView, replica: &ReplicaView
             "{} {}",
             lang.broker(replica.broker),
             lang.text(if is_leader {
-                Text::Leader
+                shared::LEADER
             } else {
-                Text::Follower
+                shared::FOLLOWER
             })
         ),
         if is_in_sync { "ISR" } else { "ISR✕" }.to_owned(),

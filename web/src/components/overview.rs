@@ -6,7 +6,7 @@ use web_sys::HtmlInputElement;
 use yew::prelude::*;
 
 use super::parts::{choice, element, emits, words};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, shared, t};
 use crate::overview::{groups, thousands, topics};
 use crate::playground::View;
 
@@ -36,7 +36,7 @@ pub(crate) fn Overview(props: &OverviewProps) -> Html {
         let mut rows = vec![element(
             "h2",
             "",
-            vec![title.into(), words("span", "", lang.text(Text::Lag))],
+            vec![title.into(), words("span", "", lang.text(shared::LAG))],
         )];
         rows.extend(lags.iter().take(ROWS_MAX).map(|(name, lag)| {
             let parts = vec![
@@ -48,7 +48,11 @@ pub(crate) fn Overview(props: &OverviewProps) -> Html {
 
         let more = lags.len().saturating_sub(ROWS_MAX);
         if more > 0 {
-            rows.push(words("p", "", &lang.fill(Text::AndMore, &[&more])));
+            rows.push(words(
+                "p",
+                "",
+                &lang.fill(t("외 {0}개", "and {0} more"), &[&more]),
+            ));
         }
         element("div", "ranking", rows)
     };
@@ -59,13 +63,13 @@ pub(crate) fn Overview(props: &OverviewProps) -> Html {
             filter.set(event.target_unchecked_into::<HtmlInputElement>().value());
         }
     };
-    let name = lang.text(Text::FilterNames);
+    let name = lang.pick("토픽·그룹 찾기", "Find a topic or group");
     let parts = vec![
         html! { <input type="search" aria-label={name} placeholder={name} {oninput} /> },
-        list(Text::Groups, groups(&props.view), &props.on_group),
-        list(Text::Topics, topics(&props.view), &props.on_topic),
-        words("p", "", lang.text(Text::ConsoleWhy)),
-        html! { <a class="next go" href={props.console.clone()}>{ lang.text(Text::OpenConsole) }</a> },
+        list(shared::GROUPS, groups(&props.view), &props.on_group),
+        list(t("토픽", "Topics"), topics(&props.view), &props.on_topic),
+        words("p", "", lang.pick("레코드 검색, 랙의 원인, 오프셋 재설정, Connect와 SQL은 콘솔에 있습니다.", "The console finds records, tells why a group lags, resets offsets, and has Connect and SQL.")),
+        html! { <a class="next go" href={props.console.clone()}>{ lang.pick("콘솔 열기", "Open the console") }</a> },
     ];
     element("div", "overview", parts)
 }

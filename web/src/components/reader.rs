@@ -6,7 +6,7 @@ use super::ClusterProps;
 use super::lane::{GUTTER, cell_text, tile};
 use super::parts::{drawing, group, label, path, rect};
 use crate::draw::{Labels, Lane, Scale, text_width};
-use crate::i18n::Text;
+use crate::i18n::{Text, t};
 use crate::layout::{LEFT, READER};
 use crate::readers::{Delivery, Reader};
 
@@ -21,7 +21,10 @@ pub fn row(props: &ClusterProps, reader: &Reader<'_>) -> Html {
     } else {
         "read_uncommitted"
     };
-    let count = lang.fill(Text::Received, &[&reader.printed.len()]);
+    let count = lang.fill(
+        t("레코드 {0}개를 받음", "Got {0 record}"),
+        &[&reader.printed.len()],
+    );
 
     if layout.is_stacked {
         let shapes = vec![
@@ -41,15 +44,27 @@ pub fn row(props: &ClusterProps, reader: &Reader<'_>) -> Html {
             "dim",
             LEFT,
             34.0,
-            &lang.fill(Text::ReaderGets, &[&(reader.client.terminal + 1)]),
+            &lang.fill(
+                t("터미널 {0이} 받는 것", "terminal {0} gets"),
+                &[&(reader.client.terminal + 1)],
+            ),
         ),
         group("", x, 1.0, lane(props, reader, layout.lane)),
     ];
 
     let (class, remark) = match reader.aborted() {
-        0 if reader.waits() => ("", lang.fill(Text::WaitsAtLso, &[])),
+        0 if reader.waits() => (
+            "",
+            lang.fill(t("열린 트랜잭션 앞(LSO)에서 대기", "Waits at the LSO"), &[]),
+        ),
         0 => ("", String::new()),
-        count => ("fault", lang.fill(Text::GotAborted, &[&count])),
+        count => (
+            "fault",
+            lang.fill(
+                t("abort된 {0}개까지 읽음", "{0} of them aborted"),
+                &[&count],
+            ),
+        ),
     };
     let mut labels = Labels::new(layout.width);
     let width = text_width(&count).max(text_width(&remark));
@@ -103,8 +118,8 @@ fn lane(props: &ClusterProps, reader: &Reader<'_>, width: f64) -> Vec<Html> {
                 "received",
                 tile(cell.offset, &cell_text(cell, scale.cell), hue, scale.cell),
             ),
-            Some(Delivery::Skipped) => ("skipped", absent(Text::Skips, "✕")),
-            Some(Delivery::Awaited) => ("held", absent(Text::Waits, "…")),
+            Some(Delivery::Skipped) => ("skipped", absent(t("건너뜀", "skip"), "✕")),
+            Some(Delivery::Awaited) => ("held", absent(t("대기", "wait"), "…")),
             None => continue,
         };
         shapes.push(group(class, *x, 5.0, parts));

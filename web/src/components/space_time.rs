@@ -8,7 +8,7 @@ use yew::prelude::*;
 use crate::components::parts::{drawing, element, emits, group, label, path, rect, target, words};
 use crate::components::wire::outline;
 use crate::draw::{mono_width, shorten};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::infra::resize::use_width;
 use crate::pace;
 use crate::playground::{DeedKind, DeedView, HistoryView, Place, SaidView, Subject, View};
@@ -121,7 +121,7 @@ pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
             "{}.{} s {}",
             silence / 1_000_000,
             silence / 100_000 % 10,
-            lang.text(Text::LeftOut)
+            lang.pick("생략", "omitted")
         );
         still.push(group(
             "cut",
@@ -158,9 +158,15 @@ pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
         .iter()
         .map(|place| label("", at(*place), 21.0, &name(*lang, *place)));
     let (class, hint) = if history.frames.is_empty() {
-        ("hint", Text::NothingSaid)
+        ("hint", shared::NOTHING_SAID)
     } else {
-        ("unseen", Text::SpaceTimeHint)
+        (
+            "unseen",
+            t(
+                "화살표를 누르면 원인이 된 메시지가 파랗게 표시됩니다.",
+                "Click an arrow to see its causes in blue.",
+            ),
+        )
     };
 
     let layers = vec![
@@ -169,7 +175,7 @@ pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
         element("g", "", deeds),
     ];
     html! {
-        <div class="space-time" ref={place} role="group" tabindex="0" aria-label={lang.text(Text::SpaceTime)}>
+        <div class="space-time" ref={place} role="group" tabindex="0" aria-label={lang.text(shared::SPACE_TIME)}>
             { words("p", class, lang.text(hint)) }
             { drawing(classes!("names"), width, 34.0, heads.collect()) }
             { drawing(Classes::new(), width, height, layers) }

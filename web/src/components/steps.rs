@@ -4,7 +4,7 @@ use web_sys::HtmlInputElement;
 use yew::prelude::*;
 
 use super::parts::{choice, element, types, words};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, shared, t};
 
 /// The properties of the getting-started guide, whose buttons type commands through `on_type`.
 #[derive(Debug, Properties, PartialEq)]
@@ -30,16 +30,51 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
         Lang::En => ["A:coffee ordered", "D:payment done", "F:member joined"],
     };
     let steps: [(Text, Text, &str); 5] = [
-        (Text::StepTopic, Text::StepTopicWhy, CREATE_TOPIC),
-        (Text::StepProduce, Text::StepProduceWhy, PRODUCE),
-        (Text::StepConsume, Text::StepConsumeWhy, CONSUME),
-        (Text::StepLag, Text::StepLagWhy, DESCRIBE_GROUP),
-        (Text::StepReplicas, Text::StepReplicasWhy, CREATE_REPLICATED),
+        (
+            shared::STEP_TOPIC,
+            t(
+                "토픽(topic)은 레코드를 담는 이름 붙은 로그입니다. 이 토픽은 파티션이 3개입니다.",
+                "A topic is a named log of records. This one has three partitions.",
+            ),
+            CREATE_TOPIC,
+        ),
+        (
+            shared::STEP_PRODUCE,
+            t(
+                "프로듀서를 켜고 한 줄씩 보냅니다. 콜론 앞이 키입니다. Ctrl C로 끝냅니다.",
+                "Start a producer and send a record per line. The text before the colon is the key. Ctrl C ends it.",
+            ),
+            PRODUCE,
+        ),
+        (
+            t("읽기", "Consume"),
+            t(
+                "컨슈머가 처음부터 읽고, 그룹의 오프셋을 커밋합니다.",
+                "The consumer reads from the beginning and commits its group's offsets.",
+            ),
+            CONSUME,
+        ),
+        (
+            t("랙 보기", "See the lag"),
+            t(
+                "컨슈머를 멈추고 더 쓰면, 아직 읽지 않은 만큼이 랙입니다.",
+                "Stop the consumer and produce more: the unread records are the lag.",
+            ),
+            DESCRIBE_GROUP,
+        ),
+        (
+            t("복제 보기", "See the replicas"),
+            t(
+                "복제본 3개로 만들고, 화면의 브로커 하나를 강제 종료합니다. 다른 복제본이 리더가 되고 ISR이 줄어듭니다.",
+                "Create a topic with three replicas, then kill a broker in the picture: another replica becomes leader, and the ISR shrinks.",
+            ),
+            CREATE_REPLICATED,
+        ),
     ];
 
     let mut parts = vec![
-        words("h2", "", lang.text(Text::Steps)),
-        words("p", "lead", lang.text(Text::StepsLead)),
+        words("h2", "", lang.text(shared::STEPS)),
+        words("p", "lead", lang.pick("이 탭 안에서 실제 브로커 세 대가 돌고 있습니다. 명령을 누르면 터미널에 입력되고, Enter로 실행합니다.", "Three real brokers run inside this tab. Click a command to type it into the terminal; Enter runs it.")),
     ];
     let mut section = |title: Text, why: Text, controls: Vec<Html>, commands: &[&str]| {
         let commands = element(
@@ -59,7 +94,7 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
     };
 
     for (title, why, command) in steps {
-        let lines = if title == Text::StepProduce {
+        let lines = if title == shared::STEP_PRODUCE {
             &lines[..]
         } else {
             &[]
@@ -93,16 +128,19 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
         }
     );
     let controls = vec![
-        slider(lang.text(Text::Rate), &rate, ["1", "50", "1"]),
-        slider(lang.text(Text::Keys), &keys, ["1", "7", "1"]),
+        slider(lang.pick("초당", "records/s"), &rate, ["1", "50", "1"]),
+        slider(lang.pick("키", "keys"), &keys, ["1", "7", "1"]),
         slider("linger.ms", &linger, ["0", "2000", "100"]),
         segmented_control(&acks, &["acks=0", "acks=1", "acks=all"]),
         segmented_control(&idempotence, &["idempotence", "off"]),
     ];
 
     section(
-        Text::Load,
-        Text::LoadWhy,
+        t("계속 쓰기", "Produce steadily"),
+        t(
+            "초당 레코드 수와 키 개수를 정합니다. Ctrl C로 끝냅니다.",
+            "Set the rate and the number of keys. Ctrl C ends it.",
+        ),
         controls,
         &[properties.as_str(), &producer][usize::from(is_usual)..],
     );
@@ -113,16 +151,19 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
         ["before", "after"][*commit]
     );
     let controls = vec![
-        slider(lang.text(Text::WorkMs), &work_ms, ["100", "3000", "100"]),
+        slider(lang.pick("ms", "ms"), &work_ms, ["100", "3000", "100"]),
         segmented_control(&commit, &["commit before", "after"]),
     ];
     section(
-        Text::Pace,
-        Text::PaceWhy,
+        t("천천히 읽기", "Consume slowly"),
+        t(
+            "레코드당 처리 시간과, 커밋을 처리 전에 할지 후에 할지 정합니다. 컨슈머를 죽이면 중복이나 누락이 보입니다.",
+            "Set the processing time per record, and whether to commit before or after it. Kill the consumer to see a duplicate or a skipped record.",
+        ),
         controls,
         &[&consumer, "pkill -9 -n -f ConsoleConsumer"],
     );
-    parts.push(words("p", "foot", lang.text(Text::StepsFoot)));
+    parts.push(words("p", "foot", lang.pick("help는 명령 목록, Tab은 자동 완성, ↑↓는 이전 명령, undo는 마지막 입력 되돌리기입니다.", "help lists the commands. Tab completes, ↑↓ recall earlier lines, undo takes the last one back.")));
     element("article", "lesson", parts)
 }
 

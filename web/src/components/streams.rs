@@ -9,7 +9,7 @@ use super::parts::{drawing, element, emits, label, path, rect, target, words};
 use super::task::{Card, card, task};
 use crate::caption::own_topics;
 use crate::draw::{Hues, Px, fit, mono_width, shorten, text_width};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, t};
 use crate::infra::document::set_variable;
 use crate::layout::{NARROW, Room};
 use crate::playground::{ApplicationView, Fate, Subject, SubtopologyView, View};
@@ -59,7 +59,7 @@ pub fn Streams(props: &StreamsProps) -> Html {
         .collect();
     if parts.is_empty() {
         parts.extend(own_topics(view).map(|topic| sheet.topic(&topic.name, None)));
-        parts.push(words("p", "vacant", lang.text(Text::NoApplicationWhy)));
+        parts.push(words("p", "vacant", lang.pick("애플리케이션을 실행하면 태스크와 저장소가 여기에 나옵니다. 명령은 help streams로 봅니다.", "Start an application to see its tasks and stores here. Type help streams for the commands.")));
     }
 
     // The keyboard scrolls only a picture that can have the focus.
@@ -146,7 +146,7 @@ impl<'a> StreamsDiagram<'a> {
             rows.push(self.arrows(count));
             rows.push(diagram_row(
                 &name,
-                lang.text(Text::TaskEach),
+                lang.pick("파티션마다 태스크 하나", "a task per partition"),
                 count,
                 &|at| {
                     card(
@@ -208,9 +208,12 @@ impl<'a> StreamsDiagram<'a> {
         let lang = self.props.lang;
         let count = partitions(&self.props.view, name);
         let (title, about) = if name.ends_with("-repartition") {
-            ("repartition", Text::GathersKeys)
+            (
+                "repartition",
+                t("키별로 모으는 토픽", "repartitions by key"),
+            )
         } else {
-            (name, Text::TopicOf)
+            (name, t("토픽 · 파티션 {0}개", "topic · {0 partition}"))
         };
         diagram_row(title, &lang.fill(about, &[&count]), count, &|at| {
             let positions = reader.and_then(|part| streams::task(part, at)?.positions.as_ref());
@@ -247,11 +250,11 @@ impl<'a> StreamsDiagram<'a> {
             .max()
             .unwrap_or(0);
         let about = if names.iter().any(|name| is_changelog(name)) {
-            lang.text(Text::RestoresStore)
+            lang.pick("changelog로 복구", "and the stores' changelog")
         } else {
             ""
         };
-        diagram_row(lang.text(Text::Results), about, count, &|at| {
+        diagram_row(lang.pick("결과", "Results"), about, count, &|at| {
             let lanes = names
                 .iter()
                 .filter(|name| at < partitions(view, name))

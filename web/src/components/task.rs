@@ -5,7 +5,7 @@ use yew::prelude::*;
 use super::lane::HUES;
 use super::parts::{element, icon, words};
 use crate::draw::{Hues, shorten};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::playground::{StoreView, SubtopologyView};
 use crate::streams;
 
@@ -40,9 +40,13 @@ pub fn card(
                 "",
                 &format!("{} {number}", lang.pick("인스턴스", "instance")),
             ),
-            words("span", "", &lang.fill(Text::TaskCount, &[&tasks])),
+            words(
+                "span",
+                "",
+                &lang.fill(t("태스크 {0}개", "{0 task}"), &[&tasks]),
+            ),
         ],
-        None => vec![words("b", "", lang.text(Text::NoInstance))],
+        None => vec![words("b", "", lang.text(shared::NO_INSTANCE))],
     };
 
     let sides = ["above", "right", "below", "left"].into_iter().zip(goes_on);
@@ -64,11 +68,11 @@ pub fn task(lang: Lang, hues: &Hues, part: &SubtopologyView, partition: usize) -
     let (class, state) = match task {
         None => ("task orphan", ""),
         Some(task) if task.positions.is_some() => ("task", ""),
-        Some(_) => ("task restoring", lang.text(Text::Restoring)),
+        Some(_) => ("task restoring", lang.pick("복구 중", "restoring")),
     };
 
     // A screen reader does not see the card.
-    let owner = task.map_or(lang.fill(Text::NoInstance, &[]), |task| {
+    let owner = task.map_or(lang.fill(shared::NO_INSTANCE, &[]), |task| {
         format!("{} {}", lang.pick("인스턴스", "instance"), task.instance)
     });
     let id = format!("{}_{partition}", part.id);
@@ -113,7 +117,11 @@ fn store(lang: Lang, hues: &Hues, store: &StoreView) -> Html {
         .chain(store.has_more.then(|| words("li", "", "…")))
         .collect();
     let has_windows = store.rows.iter().any(|row| !row.window.is_empty());
-    let name = words("p", "", &lang.fill(Text::Store, &[&store.name]));
+    let name = words(
+        "p",
+        "",
+        &lang.fill(t("저장소 {0}", "store {0}"), &[&store.name]),
+    );
     element(
         "div",
         "store",

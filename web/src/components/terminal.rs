@@ -10,7 +10,7 @@ use yew::prelude::*;
 use super::parts::{button, command, element, words};
 use crate::complete::{Completion, complete};
 use crate::history::History;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, t};
 use crate::infra::address::window;
 use crate::infra::resize::use_resize;
 use crate::playground::{Input, LineKind, LineView, TerminalView, View};
@@ -167,7 +167,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     let placeholder = terminal
         .running
         .is_none()
-        .then(|| lang.text(Text::TypeHere));
+        .then(|| lang.pick("여기에 명령을 입력합니다", "Type a command here"));
     let onfocus = props.on_active.reform(move |_: FocusEvent| id);
     let input = html! {
         <input ref={keys.field.clone()} type="text" value={(*line).clone()} disabled={!props.is_running}
@@ -176,7 +176,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     };
 
     let note = match if *is_composing {
-        Some(Text::Composing)
+        Some(t("한글 조합 중 · Enter 무시", "composing · Enter ignored"))
     } else {
         props.note
     } {
@@ -188,7 +188,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     let interrupt = terminal.running.as_ref().map(|_| {
         button(
             "interrupt",
-            lang.text(Text::Interrupt),
+            lang.pick("Ctrl C", "Ctrl C"),
             keys.on(KeyHandlers::interrupt),
         )
     });
@@ -298,7 +298,11 @@ fn text_lines(lang: Lang, terminal: &TerminalView, ran: Option<&str>) -> Vec<Htm
                 let is_by_button = Some(at) == last && Some(rest) == ran;
                 let mut parts = vec![words("span", "prompt", prompt), command(rest)];
                 if is_by_button {
-                    parts.push(words("em", "", lang.text(Text::ByButton)));
+                    parts.push(words(
+                        "em",
+                        "",
+                        lang.pick("⏎ 버튼으로 실행", "⏎ run by button"),
+                    ));
                 }
                 return Some(element(
                     "p",

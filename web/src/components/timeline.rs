@@ -6,7 +6,7 @@ use web_sys::{Element, HtmlInputElement};
 use yew::prelude::*;
 
 use super::parts::{drawing, group, label, may_emit, path, rect};
-use crate::i18n::{Lang, Text};
+use crate::i18n::Lang;
 use crate::infra::resize::use_width;
 use crate::pace;
 use crate::playground::{MomentKind, TimelineView};
@@ -92,7 +92,7 @@ pub fn Timeline(props: &TimelineProps) -> Html {
     html! {
         <div class="timeline" ref={place} onpointerdown={drag.clone()} onpointermove={drag}>
             { drawing(Classes::new(), width, 48.0, shapes) }
-            <input type="range" aria-label={lang.text(Text::Timeline)} {min} {max} step="1" {value}
+            <input type="range" aria-label={lang.pick("타임라인", "Timeline")} {min} {max} step="1" {value}
                 aria-valuetext={format!("{} s", pace::clock(now_us))} {oninput} />
         </div>
     }

@@ -6,7 +6,7 @@ use yew::prelude::*;
 
 use super::parts::{drawing, element, emits, group, icon, label, path, rect, target, words};
 use crate::draw::{Labels, shorten, text_width};
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::layout::{Layout, Rail};
 use crate::playground::{EdgeView, FlightView, MessageKind, Place, Subject, View};
 use crate::wire::{CHIP_HEIGHT, Clock, Ends, Fate, Line, Mark, Pill, SPEED_MAX, marks};
@@ -225,7 +225,9 @@ fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
         );
     }
 
-    let count = props.lang.fill(Text::Sharing, &[&groups.len()]);
+    let count = props
+        .lang
+        .fill(t("컨슈머 {0}개", "{0 consumer}"), &[&groups.len()]);
     let left = props.layout.columns.first()?.x;
     let width = text_width(&name) + text_width(&count);
     let x = labels.place(
@@ -295,44 +297,96 @@ pub fn outline(kind: MessageKind) -> Html {
 pub fn legend(lang: Lang) -> Html {
     const ROUND: &str = "M3 8a5 5 0 1 0 10 0A5 5 0 1 0 3 8";
     let marks = [
-        ("", "M1 1h14v14H1zM6 4v8h5", lang.text(Text::LegendLeader)),
+        (
+            "",
+            "M1 1h14v14H1zM6 4v8h5",
+            lang.pick(
+                "리더: 쓰기를 받는 복제본",
+                "leader: the replica that takes writes",
+            ),
+        ),
         (
             "trail",
             "M1 8h13M10 4l4 4-4 4",
-            lang.text(Text::LegendSuccession),
+            lang.pick(
+                "이전 리더에서 새 리더로",
+                "from the former leader to the new one",
+            ),
         ),
         (
             "hatch",
             "M1 3h14v10H1zM1 9l6-6M3 13L13 3M9 13l6-6",
-            lang.text(Text::LegendOut),
+            lang.pick("ISR에서 빠진 복제본", "a replica outside the ISR"),
         ),
-        ("hw", "M8 0v16", lang.text(Text::LegendWatermark)),
-        ("lso", "M8 0v16", lang.text(Text::LegendStable)),
-        ("caret", "M8 5l5 6H3z", lang.text(Text::LegendEnd)),
+        (
+            "hw",
+            "M8 0v16",
+            lang.pick(
+                "HW: 컨슈머는 여기까지 읽습니다",
+                "HW: consumers read up to here",
+            ),
+        ),
+        (
+            "lso",
+            "M8 0v16",
+            lang.pick(
+                "LSO: read_committed는 여기까지 읽습니다",
+                "LSO: read_committed reads up to here",
+            ),
+        ),
+        (
+            "caret",
+            "M8 5l5 6H3z",
+            lang.pick("LEO: 로그의 끝", "LEO: the end of the log"),
+        ),
         (
             "outline",
             "M2 1h12v14H2z",
-            lang.text(Text::LegendUncommitted),
+            lang.pick(
+                "아직 복제 중인 레코드",
+                "a record that is not fully replicated yet",
+            ),
         ),
         (
             "cross",
             "M2 1h12v14H2zl12 14M14 1L2 15",
-            lang.text(Text::LostRecord),
+            lang.text(shared::LOST_RECORD),
         ),
         (
             "banner",
             "M13 2v13m0-13H3l3 3.5L3 9h10",
-            lang.text(Text::LegendCommitted),
+            lang.pick(
+                "커밋: 그룹이 커밋한 오프셋",
+                "committed: the group's committed offset",
+            ),
         ),
         (
             "hollow",
             "M3 2v13M3 2h10l-3 3.5L13 9H3",
-            lang.text(Text::LegendPosition),
+            lang.pick(
+                "읽는 위치: 다음에 읽을 오프셋",
+                "position: the next offset to read",
+            ),
         ),
-        ("trail", "M3 3h10v10H3z", lang.text(Text::LegendProduce)),
-        ("trail", ROUND, lang.text(Text::LegendFetch)),
-        ("trail", "M8 2l6 6-6 6-6-6z", lang.text(Text::LegendControl)),
-        ("trail filled", ROUND, lang.text(Text::Response)),
+        (
+            "trail",
+            "M3 3h10v10H3z",
+            lang.pick("produce: 쓰기 요청", "produce: a request to write"),
+        ),
+        (
+            "trail",
+            ROUND,
+            lang.pick(
+                "fetch: 읽기와 복제 요청",
+                "fetch: a request to read or replicate",
+            ),
+        ),
+        (
+            "trail",
+            "M8 2l6 6-6 6-6-6z",
+            lang.pick("그 밖의 요청", "any other request"),
+        ),
+        ("trail filled", ROUND, lang.pick("응답", "response")),
     ];
 
     element(

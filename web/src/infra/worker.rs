@@ -1,7 +1,7 @@
 //! The engine's worker, seen from the page.
 
 use js_sys::{Array, Function, Reflect, Uint8Array};
-use ottla_base::feed::FrameError;
+use ottla_node::feed::FrameError;
 use wasm_bindgen::prelude::*;
 use web_sys::{ErrorEvent, MessageEvent, Worker, WorkerOptions, WorkerType};
 use yew::Callback;

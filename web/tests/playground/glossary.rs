@@ -7,7 +7,7 @@ const FOLDERS: [&str; 6] = [
     "web/src",
     "web/parts/src",
     "web/console/src",
-    "core/playground/src",
+    "web/playground/src",
     "core/lag/src",
     "www/lessons",
 ];

@@ -33,7 +33,7 @@ fn a_replay_tells_the_goals_that_a_link_reaches() {
 
 #[test]
 fn links_of_an_earlier_release_are_checked_on_their_own_nodes() {
-    let released = include_str!("../../../core/playground/src/session/released.txt");
+    let released = include_str!("../../playground/src/session/released.txt");
     let link = released.split([' ', '\n']).nth(1).unwrap();
     assert_eq!(verdict(link, 1), (Outcome::Solved, 3));
 }

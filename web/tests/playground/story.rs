@@ -2,7 +2,7 @@
 
 use ottla_web::caption::{Caption, told};
 use ottla_web::draw::{Hues, Lane, Scale, readers};
-use ottla_web::i18n::{Lang, Text};
+use ottla_web::i18n::{Lang, shared};
 use ottla_web::playground::{Annotations, Input, Session, Sheet, type_lines};
 use ottla_web::setups::{Setup, acks_story, scenario_nodes, victim};
 
@@ -211,10 +211,10 @@ fn the_same_failure_loses_the_record_of_acks_1_and_not_that_of_acks_all() {
         assert_eq!(
             story,
             [
-                Text::AcksBegin,
-                Text::AcksWritten,
-                Text::AcksKilled,
-                Text::AcksEnd
+                shared::ACKS_BEGIN,
+                shared::ACKS_WRITTEN,
+                shared::ACKS_KILLED,
+                shared::ACKS_END
             ],
             "seed {seed}"
         );

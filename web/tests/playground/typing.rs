@@ -63,9 +63,10 @@ fn a_slip_is_answered_with_the_command_that_was_meant() {
 fn python_in_a_link_of_an_earlier_release_runs_its_stand_in() {
     let line = |at_us, text: &str| Recorded {
         at_us,
-        input: Input::Line {
+        input: Input::OldLine {
             terminal: 0,
             text: text.into(),
+            dialect: ottla_web::playground::Dialect::First,
         },
     };
     let inputs = vec![

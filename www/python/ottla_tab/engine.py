@@ -1,4 +1,4 @@
-"""Lines to and from the playground's engine. `core/playground/src/python/interpreters.rs` lists them."""
+"""Lines to and from the playground's engine. `web/playground/src/python/interpreters.rs` lists them."""
 
 import asyncio
 import base64

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::phase::{self, Given};
 use crate::repository::{root, target};
-use crate::shell::{Failure, Outcome, command, run};
+use crate::shell::{Outcome, command, run};
 use crate::{bench, dist, released, suites, system, tools};
 
 /// DuckDB's extensions are on PyPI only for an earlier version than the other tests have.
@@ -39,8 +39,8 @@ pub fn capture(given: &Given) -> Outcome {
     )
 }
 
-/// Slots that expire, ten minutes of migrations, after which DuckDB reads the lake, and an upgrade
-/// from the last release.
+/// Slots that expire, ten minutes of migrations, after which DuckDB reads the lake, and the
+/// triggers that release 0.1.1 has left in a database.
 pub fn capture_deep(given: &Given) -> Outcome {
     capture_expiry(given)?;
     tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
@@ -163,14 +163,9 @@ pub fn upgrades(given: &Given) -> Outcome {
 }
 
 /// `cargo xtask soak --minutes N`
-pub fn soak(arguments: &[&str]) -> Outcome {
+pub fn soak(minutes: u32) -> Outcome {
     /// The time for the cluster's start and for the comparisons.
     const MARGIN: Duration = Duration::from_mins(30);
-    let usage = || Failure::usage("soak: give its length in whole minutes, as in `--minutes 120`");
-    let ["--minutes", minutes] = arguments else {
-        return Err(usage());
-    };
-    let minutes: u32 = minutes.parse().map_err(|_| usage())?;
     system::require(&[system::POSTGRES])?;
     tools::python_packages("plots", &["matplotlib==3.11.2"])?;
 
@@ -179,7 +174,7 @@ pub fn soak(arguments: &[&str]) -> Outcome {
     let mut soak = python_with(&bench::optimised()?, "env", &format!("soak {minutes}"))?;
     soak.arg(&results).env(
         "OTTLA_RELEASED",
-        released::binary(released::RELEASE_0_1_1, tools::INSTALL_MAX)?,
+        released::binary(released::LAST_RELEASE, tools::INSTALL_MAX)?,
     );
 
     let outcome = run(soak, Duration::from_mins(minutes.into()) + MARGIN);
@@ -209,10 +204,15 @@ pub fn tiers(given: &Given) -> Outcome {
     run(
         unittest(
             "env",
-            "tiers buckets damage folders recovery health journal",
+            "tiers buckets damage folders recovery health journal outages",
         )?,
         given.limit,
     )
+}
+
+pub fn outages_deep(given: &Given) -> Outcome {
+    let test = beside_kafka("unittest --verbose outages_deep", &binary()?)?;
+    run(test, given.limit)
 }
 
 pub fn tiers_deep(given: &Given) -> Outcome {

@@ -30,7 +30,7 @@ pub fn deep(given: &Given) -> Outcome {
         "registry-node",
         &["@confluentinc/schemaregistry@1.10.1", "kafkajs@2.2.4"],
     )?;
-    tools::in_go("libs/registry/tests/clients/orders.go", &GO)?;
+    tools::in_go("services/registry/tests/clients/orders.go", &GO)?;
     suites(&SUITES).run_live(given)?;
 
     let seeds = format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS);

@@ -2,7 +2,10 @@
 
 use std::fmt::Write as _;
 
-use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number};
+use jiff::SignedDuration;
+use jiff::civil::date;
+
+use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number, read};
 
 /// A formatter of timestamps by the patterns of Java's `DateTimeFormatter` or `SimpleDateFormat`.
 /// Its time zone offset and names are fixed, so they must be right for the timestamp being
@@ -163,37 +166,33 @@ impl Time {
     /// Computes the Gregorian calendar fields, such as year, month and weekday, from days since
     /// 1970 and milliseconds since midnight.
     fn new(epoch_days: i64, day_ms: i64) -> Self {
-        let shifted = epoch_days + 719_468;
-        let era = shifted.div_euclid(146_097);
-        let of_era = shifted.rem_euclid(146_097);
-        let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-        let from_march = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let shifted_month = (5 * from_march + 2) / 153;
-        let day = from_march - (153 * shifted_month + 2) / 5 + 1;
-        let month = if shifted_month < 10 {
-            shifted_month + 3
-        } else {
-            shifted_month - 9
-        };
-        let year = year_of_era + era * 400 + i64::from(month <= 2);
-        let is_leap = year % 4 == 0 && year % 100 != 0 || year % 400 == 0;
-        let before_march = 59 + i64::from(is_leap);
-        let day_of_year = if month <= 2 {
-            from_march - 305
-        } else {
-            from_march + before_march + 1
-        };
-
+        // The calendar repeats after 400 years, which takes `jiff` beyond the year 9999.
+        const CYCLE_DAYS: i64 = 146_097;
+        let within = SignedDuration::from_hours(24 * epoch_days.rem_euclid(CYCLE_DAYS));
+        let date = date(1970, 1, 1).saturating_add(within);
         Self {
             epoch_days,
-            year,
-            month,
-            day,
-            day_of_year,
-            weekday: (epoch_days + 3).rem_euclid(7),
+            year: i64::from(date.year()) + 400 * epoch_days.div_euclid(CYCLE_DAYS),
+            month: date.month().into(),
+            day: date.day().into(),
+            day_of_year: date.day_of_year().into(),
+            weekday: date.weekday().to_monday_zero_offset().into(),
             day_ms,
         }
     }
+}
+
+/// Formats a time in UTC by a valid pattern of `SimpleDateFormat`.
+pub fn format_utc(pattern: &str, epoch_ms: i64) -> String {
+    let writer = Writer {
+        offset_seconds: 0,
+        zone_id: "UTC",
+        zone_name: &|_| "UTC".to_owned(),
+        only: None,
+        is_old: true,
+    };
+    let items = read(pattern, false, &|_| usize::MAX).unwrap_or_default();
+    writer.write(&items, epoch_ms).unwrap_or_default()
 }
 
 /// Formats a zone offset as `+09`, `+0900` or `+09:00`. Minutes that are not zero are always

@@ -1,10 +1,9 @@
 //! Manual assignment and seeking, also for callers with a group protocol of their own.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 
-use super::{
-    Consumer, ConsumerConfig, ConsumerEvent, Membership, Position, TopicPartition, Topics,
-};
+use super::{Consumer, ConsumerConfig, ConsumerEvent, Membership, Position, Topics};
 
 /// A place in a partition to read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +120,7 @@ impl Consumer {
         let mut topics: Vec<_> = self
             .positions
             .keys()
-            .map(|(topic, _)| topic.clone())
+            .map(|TopicPartition { topic, .. }| topic.clone())
             .collect();
         topics.dedup();
         self.session.want_topics(now, Topics::Named(topics), false);

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
-use ottla_log::record::{Batch, Compressors, Records};
 use ottla_protocol::Bytes;
+use ottla_record::{Batch, Compressors, Records};
 
-use super::{Consumer, ConsumerEvent, ConsumerRecord, OpenBatch, Position, TopicPartition};
+use super::{Consumer, ConsumerEvent, ConsumerRecord, OpenBatch, Position};
 
 /// The approximate number of records polled from one partition before the next has its turn.
 const TURN_RECORDS: usize = 500;
@@ -53,17 +54,17 @@ impl PollLimits {
 }
 
 impl Buffer {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
     /// Tells whether the buffer is stuck at a batch that cannot be decoded.
-    pub fn is_unreadable(&self) -> bool {
+    pub(crate) fn is_unreadable(&self) -> bool {
         self.unreadable.is_some()
     }
 
     /// Appends a fetched batch, and adds it to the counts of buffered bytes and records.
-    pub fn push(&mut self, batch: Batch) {
+    pub(crate) fn push(&mut self, batch: Batch) {
         self.bytes += memory_of(&batch);
         self.records += records_of(&batch);
         self.batches.push_back(batch);
@@ -80,7 +81,7 @@ impl Buffer {
 
     /// Marks the buffer as stuck at a batch that cannot be decoded. Reading resumes at
     /// `next_offset` if the caller skips the batch.
-    pub fn mark_unreadable(&mut self, next_offset: i64) {
+    pub(crate) fn mark_unreadable(&mut self, next_offset: i64) {
         self.unreadable = Some(UndecodableBatch {
             next_offset,
             is_retry_scheduled: false,
@@ -140,7 +141,7 @@ impl Position {
         limits: &mut PollLimits,
         take: &mut impl FnMut(ConsumerRecord),
     ) -> Result<(), String> {
-        let (topic, partition) = place;
+        let TopicPartition { topic, partition } = place;
         while !limits.is_reached()
             && let Some(batch) = self.buffer.batches.front()
         {

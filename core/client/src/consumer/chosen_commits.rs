@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_protocol::{ErrorCode, Str};
 
+use super::Consumer;
 use super::commits::BoundOffset;
-use super::{Consumer, TopicPartition};
 use crate::network::RequestId;
 
 /// A consumer group's committed offset for one partition, with its leader epoch and the
@@ -78,13 +79,13 @@ struct ExplicitCommit {
 }
 
 impl ExplicitCommits {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Returns when the first queued commit is to be retried or given up. Returns `None` if the
     /// queue is empty or a commit is in flight.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.request.is_some() {
             return None;
         }
@@ -122,7 +123,7 @@ impl ExplicitCommits {
     }
 
     /// Fails all queued commits with `error`, except the one in flight.
-    pub fn fail_unsent(&mut self, error: ErrorCode) {
+    pub(crate) fn fail_unsent(&mut self, error: ErrorCode) {
         let unsent = self.waiting.drain(usize::from(self.request.is_some())..);
         self.outcomes
             .extend(unsent.map(|commit| (commit.id, Err(error))));
@@ -130,7 +131,12 @@ impl ExplicitCommits {
 
     /// Handles the result of an OffsetCommit request: completes the commit in flight, or schedules
     /// a retry for `retry_at`. Ignores responses to other requests.
-    pub fn answered(&mut self, request: RequestId, error: Option<ErrorCode>, retry_at: Instant) {
+    pub(crate) fn answered(
+        &mut self,
+        request: RequestId,
+        error: Option<ErrorCode>,
+        retry_at: Instant,
+    ) {
         if self.request.take_if(|id| *id == request).is_none() {
             return;
         }

@@ -1,5 +1,6 @@
 //! A member's offset commits: periodic, and once more before its partitions are revoked.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
 use ottla_protocol::messages::OffsetCommitResponse;
@@ -8,7 +9,7 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::{CommittedOffset, Consumer, ConsumerEvent, InFlightRequest, TopicPartition};
+use super::{CommittedOffset, Consumer, ConsumerEvent, InFlightRequest};
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::Destination;
 
@@ -133,9 +134,15 @@ impl Consumer {
             },
         );
 
-        let entries = committed
-            .into_iter()
-            .map(|((topic, partition_index), topic_id, at)| {
+        let entries = committed.into_iter().map(
+            |(
+                TopicPartition {
+                    topic,
+                    partition: partition_index,
+                },
+                topic_id,
+                at,
+            )| {
                 let entry = OffsetCommitRequestPartition {
                     partition_index,
                     committed_offset: at.offset,
@@ -144,7 +151,8 @@ impl Consumer {
                     ..OffsetCommitRequestPartition::default()
                 };
                 ((topic, topic_id), entry)
-            });
+            },
+        );
         let topics = grouped(entries)
             .map(|((name, topic_id), partitions)| OffsetCommitRequestTopic {
                 name,

@@ -2,16 +2,17 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
-use ottla_log::record::{BatchError, batches};
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{BatchError, batches};
 
-use super::{Consumer, ConsumerEvent, InFlightRequest, Position, TopicPartition};
+use super::{Consumer, ConsumerEvent, InFlightRequest, Position};
 use crate::network::Reply;
 use crate::session::Destination;
 
@@ -58,12 +59,16 @@ impl Consumer {
                 < self
                     .session
                     .cluster()
-                    .leader_epoch(&partition.0, partition.1)
+                    .leader_epoch(&partition.topic, partition.partition)
             {
                 continue;
             }
 
-            match self.session.cluster().leader(&partition.0, partition.1) {
+            match self
+                .session
+                .cluster()
+                .leader(&partition.topic, partition.partition)
+            {
                 Some((leader, _)) if self.fetching.contains(&leader) => {}
                 Some((leader, _)) => {
                     by_leader.or_default(leader).push((
@@ -126,7 +131,7 @@ impl Consumer {
     /// fetch from.
     fn send_fetch(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i64)>) {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for (place @ (topic, partition), fetch_offset) in &partitions {
+        for (place @ TopicPartition { topic, partition }, fetch_offset) in &partitions {
             let entry = FetchPartition {
                 partition: *partition,
                 current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition),
@@ -199,7 +204,7 @@ impl Consumer {
         let mut shares = FetchTally::default();
         let names = asked
             .keys()
-            .filter_map(|place| Some((self.topic_id(place)?, &place.0)))
+            .filter_map(|place| Some((self.topic_id(place)?, &place.topic)))
             .into_map();
         for topic in &answer.responses {
             // A newer response names its topics only by id.
@@ -209,9 +214,10 @@ impl Consumer {
                 &topic.topic
             };
             for data in &topic.partitions {
-                let Some((partition, from)) =
-                    asked.get_key_value(&(name.clone(), data.partition_index))
-                else {
+                let Some((partition, from)) = asked.get_key_value(&TopicPartition {
+                    topic: name.clone(),
+                    partition: data.partition_index,
+                }) else {
                     continue;
                 };
 
@@ -219,7 +225,7 @@ impl Consumer {
                 let epoch = self
                     .session
                     .cluster()
-                    .leader_epoch(&partition.0, partition.1);
+                    .leader_epoch(&partition.topic, partition.partition);
                 let is_current = |position: &&Position| {
                     position.validated_epoch >= epoch
                         && position.fetch == Some(*from)
@@ -237,7 +243,7 @@ impl Consumer {
                     }
                     error @ ErrorCode::TopicAuthorizationFailed => {
                         self.events
-                            .push(ConsumerEvent::TopicError(partition.0.clone(), error));
+                            .push(ConsumerEvent::TopicError(partition.topic.clone(), error));
                         self.back_off(now, partition);
                     }
                     ErrorCode::UnknownTopicId => {

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::ops::Range;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_protocol::Uuid;
 
-use super::{AutoOffsetReset, Consumer, ConsumerEvent, Position, TopicPartition};
+use super::{AutoOffsetReset, Consumer, ConsumerEvent, Position};
 
 /// A break in the records read from a partition, because its topic was recreated or offsets were
 /// skipped.
@@ -67,7 +68,7 @@ impl Consumer {
         self.session
             .cluster()
             .topics
-            .get(&partition.0)
+            .get(&partition.topic)
             .is_some_and(|topic| position.is_replaced_by(topic.id))
     }
 
@@ -79,7 +80,7 @@ impl Consumer {
         let caller_decides =
             !reports_gaps && self.config.auto_offset_reset == AutoOffsetReset::None;
         for (partition, position) in &mut self.positions {
-            let topic = self.session.cluster().topics.get(&partition.0);
+            let topic = self.session.cluster().topics.get(&partition.topic);
             let Some(topic) = topic.filter(|topic| !topic.partitions.is_empty()) else {
                 continue;
             };
@@ -145,7 +146,7 @@ impl Position {
 
 impl fmt::Display for Gap {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (topic, partition) = &self.partition;
+        let TopicPartition { topic, partition } = &self.partition;
         match &self.cause {
             GapCause::Recreated(_) => write!(
                 formatter,

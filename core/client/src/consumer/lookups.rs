@@ -1,5 +1,6 @@
 //! Finds the offsets to begin at: those that the group has committed, and those of a time.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_protocol::messages::list_offsets_request::{
@@ -9,7 +10,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::messages::{ListOffsetsResponse, OffsetFetchResponse};
 use ottla_protocol::{ApiKey, Encoder, ErrorCode, Message as _};
 
-use super::{Consumer, ConsumerEvent, InFlightRequest, TopicPartition};
+use super::{Consumer, ConsumerEvent, InFlightRequest};
 use crate::network::{Lane, Reply, RequestId};
 use crate::session::Destination;
 
@@ -65,7 +66,7 @@ impl Consumer {
         }
 
         let mut topics: Vec<OffsetFetchRequestTopic> = Vec::new();
-        for (topic, partition) in &unknown {
+        for TopicPartition { topic, partition } in &unknown {
             match topics.last_mut().filter(|last| last.name == *topic) {
                 Some(last) => last.partition_indexes.push(*partition),
                 None => topics.push(OffsetFetchRequestTopic {
@@ -119,12 +120,16 @@ impl Consumer {
                 continue;
             }
 
-            if let Some((leader, _)) = self.session.cluster().leader(&partition.0, partition.1) {
+            if let Some((leader, _)) = self
+                .session
+                .cluster()
+                .leader(&partition.topic, partition.partition)
+            {
                 by_leader
                     .or_default(leader)
                     .push((partition.clone(), timestamp));
-            } else if (1..=partition.1)
-                .contains(&self.session.cluster().partition_count(&partition.0))
+            } else if (1..=partition.partition)
+                .contains(&self.session.cluster().partition_count(&partition.topic))
             {
                 // The partition may have been added since the last refresh.
                 self.session.refresh_after_backoff(now);
@@ -133,7 +138,14 @@ impl Consumer {
 
         for (leader, partitions) in by_leader {
             let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-            for ((topic, partition_index), timestamp) in &partitions {
+            for (
+                TopicPartition {
+                    topic,
+                    partition: partition_index,
+                },
+                timestamp,
+            ) in &partitions
+            {
                 let entry = ListOffsetsPartition {
                     partition_index: *partition_index,
                     current_leader_epoch: self
@@ -189,7 +201,7 @@ impl Consumer {
         };
         for topic in &answer.topics {
             for found in &topic.partitions {
-                let partition = (topic.name.detached(), found.partition_index);
+                let partition = TopicPartition::new(topic.name.detached(), found.partition_index);
                 if !partitions.contains(&partition) {
                     continue;
                 }
@@ -258,7 +270,7 @@ impl Consumer {
 
         for topic in &answer.topics {
             for found in &topic.partitions {
-                let partition = (topic.name.detached(), found.partition_index);
+                let partition = TopicPartition::new(topic.name.detached(), found.partition_index);
                 if !partitions.contains(&partition) {
                     continue;
                 }

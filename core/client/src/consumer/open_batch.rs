@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
-use ottla_log::record::{BatchHeader, Header, Record, RecordView, RecordViews, record_views};
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::Bytes;
+use ottla_record::{BatchHeader, Header, Record, RecordView, RecordViews, record_views};
 
-use super::{ConsumerRecord, TopicPartition};
+use super::ConsumerRecord;
 
 /// A fetched batch that has passed its checksum and is decompressed.
 #[derive(Clone, Debug)]
@@ -51,6 +52,11 @@ impl OpenBatch {
             value: view.value.map(share),
             headers: headers.collect(),
         };
-        ConsumerRecord::from_record(&self.partition.0, self.partition.1, &self.header, record)
+        ConsumerRecord::from_record(
+            &self.partition.topic,
+            self.partition.partition,
+            &self.header,
+            record,
+        )
     }
 }

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeSet, IntoTree as _};
 use ottla_protocol::ErrorCode;
 
-use super::{Consumer, ConsumerEvent, FinalCommit, Position, TopicPartition};
+use super::{Consumer, ConsumerEvent, FinalCommit, Position};
 use crate::membership::{Membership, MembershipEvent};
 use crate::producer::GroupOffsets;
 use crate::session::Topics;
@@ -99,7 +100,7 @@ impl Consumer {
             metadata: Vec::new(),
             offsets: positions
                 .into_iter()
-                .map(|((topic, partition), at)| {
+                .map(|(TopicPartition { topic, partition }, at)| {
                     (
                         ottla_base::ids::TopicPartition { topic, partition },
                         at.offset,

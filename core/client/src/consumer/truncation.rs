@@ -1,6 +1,7 @@
 //! Detects log truncation after a leader change (KIP-320). After an unclean election the logs may
 //! diverge below the consumer's position.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_protocol::ErrorCode;
@@ -9,7 +10,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-use super::{Consumer, InFlightRequest, TopicPartition};
+use super::{Consumer, InFlightRequest};
 use crate::network::{Failure, Reply};
 use crate::session::Destination;
 
@@ -27,7 +28,7 @@ impl Consumer {
         let mut is_outdated = false;
         let cluster = self.session.cluster();
         for (partition, position) in &mut self.positions {
-            let epoch = cluster.leader_epoch(&partition.0, partition.1);
+            let epoch = cluster.leader_epoch(&partition.topic, partition.partition);
             // The cache forgets a leader's epoch if an outdated broker does not know the partition.
             if (0..position.validated_epoch).contains(&epoch) {
                 position.validated_epoch = -1;
@@ -57,7 +58,7 @@ impl Consumer {
 
             if position.awaited.is_none()
                 && position.not_before <= now
-                && let Some((leader, _)) = cluster.leader(&partition.0, partition.1)
+                && let Some((leader, _)) = cluster.leader(&partition.topic, partition.partition)
             {
                 by_leader
                     .or_default(leader)
@@ -83,7 +84,7 @@ impl Consumer {
         let mut topics: Vec<OffsetForLeaderTopic> = Vec::new();
         for (partition, current_leader_epoch) in &partitions {
             let entry = OffsetForLeaderPartition {
-                partition: partition.1,
+                partition: partition.partition,
                 current_leader_epoch: *current_leader_epoch,
                 leader_epoch: self
                     .positions
@@ -91,11 +92,14 @@ impl Consumer {
                     .map_or(-1, |position| position.consumed_epoch),
             };
 
-            match topics.last_mut().filter(|last| last.topic == partition.0) {
+            match topics
+                .last_mut()
+                .filter(|last| last.topic == partition.topic)
+            {
                 Some(last) => last.partitions.push(entry),
                 None => {
                     topics.push(OffsetForLeaderTopic {
-                        topic: partition.0.clone(),
+                        topic: partition.topic.clone(),
                         partitions: vec![entry],
                     });
                 }
@@ -142,7 +146,7 @@ impl Consumer {
 
         for topic in &answer.topics {
             for found in &topic.partitions {
-                let partition = (topic.topic.detached(), found.partition);
+                let partition = TopicPartition::new(topic.topic.detached(), found.partition);
                 let Some((_, epoch)) = asked.iter().find(|(asked, _)| *asked == partition) else {
                     continue;
                 };

@@ -4,6 +4,7 @@
 //! Every heartbeat carries all fields, so every response carries the whole assignment, and a lost
 //! response needs no special care.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -11,7 +12,6 @@ use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{Membership, MembershipEvent, State};
-use crate::assignor::TopicPartition;
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::{Destination, Session, Topics};
 
@@ -221,7 +221,7 @@ impl Membership {
             .flatten()
             .filter(|(partition, _)| !target.contains(partition));
         let leaving = leaving
-            .map(|((_, index), name)| (name.clone(), *index))
+            .map(|((_, index), name)| TopicPartition::new(name.clone(), *index))
             .into_set();
 
         // A later target may take more away than the caller was told.
@@ -264,7 +264,7 @@ impl Membership {
         if std::mem::take(&mut way.is_revoking) || way.owned.as_ref() != Some(&owned) {
             let partitions = owned
                 .iter()
-                .map(|((_, index), name)| (name.clone(), *index))
+                .map(|((_, index), name)| TopicPartition::new(name.clone(), *index))
                 .into_set();
             self.events
                 .push(MembershipEvent::Assigned(partitions.into_iter().collect()));

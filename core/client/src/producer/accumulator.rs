@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::{BTreeSet, IntoTree as _};
-use ottla_log::record::{BatchBuilder, BatchOptions, HeaderRef, estimate_size_upper_bound};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::{BatchBuilder, BatchOptions, HeaderRef, estimate_size_upper_bound};
 
 use super::queue::{Batch, PartitionQueue};
 use super::{BorrowedRecord, DeliveryError, Producer, ProducerRecord, RecordId};
@@ -43,22 +44,22 @@ pub(super) struct UnassignedRecords {
 }
 
 impl UnassignedRecords {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.records.len()
     }
 
     /// Returns the id of the oldest record that has not been assigned a partition yet.
-    pub fn first_id(&self) -> Option<RecordId> {
+    pub(crate) fn first_id(&self) -> Option<RecordId> {
         self.records.front().map(|(id, ..)| *id)
     }
 
     /// Removes all records that are still waiting to be assigned to a partition's batch, and
     /// returns their ids and topics.
-    pub fn take_all(&mut self) -> impl Iterator<Item = (RecordId, Str)> + use<> {
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = (RecordId, Str)> + use<> {
         self.bytes = 0;
         self.needed_bytes = None;
         std::mem::take(&mut self.records)
@@ -87,7 +88,7 @@ impl Producer {
     /// Lists the batches that no broker has acknowledged yet, each partition's oldest first.
     pub fn held_batches(&self) -> Vec<HeldBatch<'_>> {
         let mut held = Vec::new();
-        for ((topic, partition), queue) in &self.queues {
+        for (TopicPartition { topic, partition }, queue) in &self.queues {
             held.extend(queue.batches.iter().map(|batch| HeldBatch {
                 topic,
                 partition: *partition,
@@ -246,7 +247,9 @@ impl Producer {
             .queues
             .iter()
             .filter(|(_, queue)| !queue.batches.is_empty());
-        let mut busy: BTreeSet<&Str> = batched.map(|((topic, _), _)| topic).into_set();
+        let mut busy: BTreeSet<&Str> = batched
+            .map(|(TopicPartition { topic, .. }, _)| topic)
+            .into_set();
         busy.extend(
             self.unassigned
                 .records
@@ -271,9 +274,13 @@ impl Producer {
 
         for (topic, _) in forgotten {
             self.session.forget_topic(&topic);
-            let queues = self
-                .queues
-                .extract_if((topic.clone(), 0)..=(topic, i32::MAX), |_, _| true);
+            let queues = self.queues.extract_if(
+                TopicPartition::new(topic.clone(), 0)..=TopicPartition {
+                    topic,
+                    partition: i32::MAX,
+                },
+                |_, _| true,
+            );
             let used = queues.filter(|(_, queue)| queue.next_sequence != 0);
             self.dormant_sequences
                 .extend(used.map(|(place, queue)| (place, queue.next_sequence)));
@@ -397,7 +404,7 @@ impl Producer {
             return self.fail(vec![id], topic.clone(), error);
         }
 
-        let place = (topic.clone(), partition);
+        let place = TopicPartition::new(topic.clone(), partition);
         let queue = match self.queues.get_mut(&place) {
             Some(queue) => queue,
             None => {

@@ -6,14 +6,14 @@
 //! a copy of the record that is written next. All fences of one id have the same epoch and
 //! sequence, so a broker takes a repeated or delayed one for a duplicate.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
-use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_record::Compressors;
 
 use super::queue::PartitionQueue;
 use super::split::rebatch;
 use super::{DeliveryError, Producer};
-use crate::assignor::TopicPartition;
 
 /// The highest epoch that Kafka gives to a producer.
 const FENCE_EPOCH: i16 = i16::MAX - 1;
@@ -32,7 +32,7 @@ impl Fences {
     /// Builds a batch that fences another producer out of the partition, by using that producer's
     /// id with a very high epoch. It must be sent before the queue's next batch. Returns `None` if
     /// no fencing is due.
-    pub fn build_next(
+    pub(crate) fn build_next(
         &self,
         topic: &Str,
         queue: &mut PartitionQueue,

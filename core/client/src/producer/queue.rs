@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use ottla_base::time::Instant;
-use ottla_log::record::BatchBuilder;
 use ottla_protocol::Uuid;
+use ottla_record::BatchBuilder;
 
 use super::RecordId;
 use crate::network::RequestId;
@@ -29,12 +29,12 @@ pub(super) struct Batch {
     /// The request in flight that carries the batch.
     pub request: Option<RequestId>,
     pub not_before: Instant,
-    pub retries_left: u32,
-    pub failed_attempts: u32,
+    pub(crate) retries_left: u32,
+    pub(crate) failed_attempts: u32,
     /// Whether an attempt may have been appended, or may still be.
     pub is_in_doubt: bool,
     /// Whether an attempt may have been appended even if a broker refuses the batch's sequence.
-    pub is_refusal_ambiguous: bool,
+    pub(crate) is_refusal_ambiguous: bool,
 }
 
 /// A batch's base sequence number and the producer identity that it belongs to.
@@ -48,7 +48,7 @@ pub(super) struct Sequence {
 impl Batch {
     /// Creates a producer batch that collects its records in `builder`, with no sequence number
     /// yet.
-    pub fn new(builder: BatchBuilder, created: Instant, retries_left: u32) -> Self {
+    pub(crate) fn new(builder: BatchBuilder, created: Instant, retries_left: u32) -> Self {
         Self {
             builder,
             ids: Vec::new(),
@@ -66,7 +66,7 @@ impl Batch {
 
     /// Returns the batch's producer id and epoch; `None` if it has no sequence yet or idempotence
     /// is off.
-    pub fn producer(&self) -> Option<(i64, i16)> {
+    pub(crate) fn producer(&self) -> Option<(i64, i16)> {
         self.sequence?.producer
     }
 }
@@ -75,7 +75,7 @@ impl Batch {
 #[derive(Clone, Debug)]
 pub(super) struct PartitionQueue {
     pub batches: VecDeque<Batch>,
-    pub next_sequence: i32,
+    pub(crate) next_sequence: i32,
     /// The size of new batches. It shrinks when the topic refuses one as too large.
     pub batch_bytes_max: usize,
     /// The count of batches in flight, and the leader that has them.
@@ -86,7 +86,7 @@ pub(super) struct PartitionQueue {
     /// The ids of the other producers that this partition is known to refuse.
     pub fenced: Vec<i64>,
     /// The producer id whose fence is in flight in place of the first batch.
-    pub fence_in_flight: Option<i64>,
+    pub(crate) fence_in_flight: Option<i64>,
     /// The topic id and leader epoch at the last attempt.
     last_target: Option<(Uuid, i32)>,
 }
@@ -94,7 +94,7 @@ pub(super) struct PartitionQueue {
 impl PartitionQueue {
     /// Creates an empty queue of one partition's batches. `next_sequence` is the idempotent
     /// producer's sequence number for the first record.
-    pub fn new(next_sequence: i32, batch_bytes_max: usize) -> Self {
+    pub(crate) fn new(next_sequence: i32, batch_bytes_max: usize) -> Self {
         let batches = VecDeque::new();
         Self {
             batches,
@@ -113,7 +113,7 @@ impl PartitionQueue {
     ///
     /// Around the recreation of a topic, attempts may reach either topic of its name. One of them
     /// may then refuse the sequence of a batch that the other has appended.
-    pub fn note_target(&mut self, topic_id: Uuid, leader_epoch: i32) {
+    pub(crate) fn note_target(&mut self, topic_id: Uuid, leader_epoch: i32) {
         let last = self.last_target.replace((topic_id, leader_epoch));
         if last
             .is_some_and(|(last_id, last_epoch)| last_id != topic_id || last_epoch > leader_epoch)
@@ -130,7 +130,7 @@ impl PartitionQueue {
 
     /// Returns the topic id under which a batch was last sent. All batches in flight were sent
     /// under this id.
-    pub fn topic_id(&self) -> Option<Uuid> {
+    pub(crate) fn topic_id(&self) -> Option<Uuid> {
         self.last_target.map(|(topic_id, _)| topic_id)
     }
 
@@ -138,7 +138,7 @@ impl PartitionQueue {
     ///
     /// A broker takes any sequence from a producer that it does not know, so the first batch goes
     /// alone. So does a retry: later batches could push it out of the broker's last five.
-    pub fn may_pipeline(&self, producer: (i64, i16), leader: i32, topic_id: Uuid) -> bool {
+    pub(crate) fn may_pipeline(&self, producer: (i64, i16), leader: i32, topic_id: Uuid) -> bool {
         let is_first_attempt = |batch: &Batch| {
             batch.request.is_some()
                 && batch.failed_attempts == 0
@@ -166,7 +166,7 @@ impl PartitionQueue {
     /// Removes and returns the batch at `index`, which will not be retried. If a broker may still
     /// append that batch, the batches sent after it are flagged as uncertain. For a flagged batch,
     /// a sequence error does not prove that it is absent from the log.
-    pub fn give_up(&mut self, index: usize) -> Option<Batch> {
+    pub(crate) fn give_up(&mut self, index: usize) -> Option<Batch> {
         let batch = self.batches.remove(index)?;
         if batch.is_in_doubt {
             let sent = self
@@ -180,7 +180,7 @@ impl PartitionQueue {
     }
 
     /// Removes and returns the batches for which `is_taken` is true.
-    pub fn take_if(&mut self, is_taken: impl Fn(&Batch) -> bool) -> VecDeque<Batch> {
+    pub(crate) fn take_if(&mut self, is_taken: impl Fn(&Batch) -> bool) -> VecDeque<Batch> {
         let (taken, kept) = std::mem::take(&mut self.batches)
             .into_iter()
             .partition(is_taken);

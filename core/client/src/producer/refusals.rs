@@ -3,14 +3,14 @@
 //! A broker appends nothing of a batch in which one record is invalid or too large. It names the
 //! invalid ones (KIP-467); if it names none, the batch is halved until the record is alone.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
-use ottla_log::record::{Compressors, increment_sequence};
 use ottla_protocol::ErrorCode;
+use ottla_record::{Compressors, increment_sequence};
 
 use super::queue::{Batch, PartitionQueue};
 use super::split::rebatch;
 use super::{BatchDelivery, DeliveryError, Producer, RecordId};
-use crate::assignor::TopicPartition;
 
 impl DeliveryError {
     /// Tells whether the send failed because of a record's own size, key or timestamp, so that
@@ -105,7 +105,7 @@ impl Producer {
         if is_unsettled && self.transactions.is_some() {
             return self.fail(
                 refused,
-                place.0,
+                place.topic,
                 DeliveryError::Refused(ErrorCode::TransactionAbortable),
             );
         } else if is_unsettled && is_current && self.identity.known().is_some() {
@@ -115,7 +115,7 @@ impl Producer {
         if !refused.is_empty() {
             self.deliveries.push(BatchDelivery {
                 ids: refused,
-                topic: place.0,
+                topic: place.topic,
                 outcome: Err(error),
             });
         }

@@ -3,15 +3,15 @@
 //! A sequence that a broker may have seen is never given to other records, which it would take
 //! for a duplicate and report as written.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
-use ottla_log::record::{Compressors, increment_sequence};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProduceResponse;
+use ottla_record::{Compressors, increment_sequence};
 
 use super::{BatchDelivery, DeliveryError, Producer, RecordMetadata};
-use crate::assignor::TopicPartition;
 use crate::network::{Failure, Reply};
 
 /// So many attempts may follow a change of leader without the back-off, after 0, 1, 3 ms and so
@@ -95,7 +95,7 @@ impl Producer {
         };
         let ids = places
             .iter()
-            .filter_map(|place| Some((self.queues.get(place)?.topic_id()?, place.0.clone())));
+            .filter_map(|place| Some((self.queues.get(place)?.topic_id()?, place.topic.clone())));
         let names: SmallMap<_, _> = ids.filter(|(id, _)| !id.is_zero()).collect();
         let mut unanswered: BTreeSet<TopicPartition> = places.into_iter().into_set();
         let mut outcomes = Vec::new();
@@ -110,7 +110,10 @@ impl Producer {
                     named.leader_id,
                     named.leader_epoch,
                 ) {
-                    redirected.insert((name.clone(), partition.index));
+                    redirected.insert(TopicPartition {
+                        topic: name.clone(),
+                        partition: partition.index,
+                    });
                 }
 
                 if !partition.record_errors.is_empty() {
@@ -118,7 +121,13 @@ impl Producer {
                         .record_errors
                         .iter()
                         .filter_map(|error| error.batch_index.try_into().ok());
-                    invalid.insert((name.clone(), partition.index), indexes.collect());
+                    invalid.insert(
+                        TopicPartition {
+                            topic: name.clone(),
+                            partition: partition.index,
+                        },
+                        indexes.collect(),
+                    );
                 }
 
                 let outcome = match ErrorCode::of(partition.error_code) {
@@ -129,7 +138,10 @@ impl Producer {
                 };
                 outcomes.extend(
                     unanswered
-                        .take(&(name.clone(), partition.index))
+                        .take(&TopicPartition {
+                            topic: name.clone(),
+                            partition: partition.index,
+                        })
                         .map(|place| (place, outcome)),
                 );
             }
@@ -160,7 +172,7 @@ impl Producer {
         }
         queue.confirmed = batch.producer().map(|producer| (producer, now));
 
-        let (topic, partition) = place;
+        let TopicPartition { topic, partition } = place;
         let ids = self.release(batch);
         self.deliveries.push(BatchDelivery {
             ids,
@@ -263,6 +275,6 @@ impl Producer {
         }
 
         let ids = self.release(batch);
-        self.fail(ids, place.0, error);
+        self.fail(ids, place.topic, error);
     }
 }

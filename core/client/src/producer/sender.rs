@@ -1,17 +1,17 @@
 //! Puts the batches that are due into Produce requests, within `max.request.size`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_log::record::{Compressors, increment_sequence};
 use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use ottla_protocol::{Records, Str, Uuid};
+use ottla_record::{Compressors, increment_sequence};
 
 use super::accumulator::batch_overhead;
 use super::queue::{PartitionQueue, Sequence};
 use super::{Producer, ProducerIdState};
-use crate::assignor::TopicPartition;
 use crate::network::{Lane, Target};
 use crate::session::Destination;
 
@@ -63,7 +63,7 @@ impl Producer {
         let leader = self
             .session
             .cluster()
-            .leader(&place.0, place.1)
+            .leader(&place.topic, place.partition)
             .map(|(leader, _)| leader);
         if leader.is_some_and(|leader| !self.can_send_more(leader)) {
             return None;
@@ -71,7 +71,11 @@ impl Producer {
 
         if queue.in_flight > 0
             && (self.options.max_in_flight.is_none()
-                || !queue.may_pipeline(self.identity.known()?, leader?, self.topic_id(&place.0)))
+                || !queue.may_pipeline(
+                    self.identity.known()?,
+                    leader?,
+                    self.topic_id(&place.topic),
+                ))
         {
             return None;
         }
@@ -137,7 +141,7 @@ impl Producer {
         let mut reached: SmallMap<i32, LinkState> = SmallMap::new();
 
         for place in due {
-            let leader = self.session.cluster().leader(&place.0, place.1);
+            let leader = self.session.cluster().leader(&place.topic, place.partition);
             let leader =
                 leader
                     .map(|(leader, target)| (leader, target.clone()))
@@ -156,7 +160,7 @@ impl Producer {
             match leader {
                 Some((leader, LinkState::Open)) => {
                     let request_bytes =
-                        batch.builder.estimated_size_in_bytes() + batch_overhead(&place.0);
+                        batch.builder.estimated_size_in_bytes() + batch_overhead(&place.topic);
                     by_leader.or_default(leader).push(DueBatch {
                         place,
                         created: batch.created,
@@ -227,7 +231,11 @@ impl Producer {
             return;
         };
         let mut topics: Vec<TopicProduceData> = Vec::new();
-        for place @ (topic, index) in &places {
+        for place @ TopicPartition {
+            topic,
+            partition: index,
+        } in &places
+        {
             let Some(records) = self.build_next_batch(place, compressors) else {
                 continue;
             };
@@ -294,13 +302,15 @@ impl Producer {
         place: &TopicPartition,
         compressors: &Compressors,
     ) -> Option<Records> {
-        let topic_id = self.topic_id(&place.0);
+        let topic_id = self.topic_id(&place.topic);
         let queue = self.queues.get_mut(place)?;
         queue.note_target(
             topic_id,
-            self.session.cluster().leader_epoch(&place.0, place.1),
+            self.session
+                .cluster()
+                .leader_epoch(&place.topic, place.partition),
         );
-        if let Some(fence) = self.fences.build_next(&place.0, queue, compressors) {
+        if let Some(fence) = self.fences.build_next(&place.topic, queue, compressors) {
             return Some(fence);
         }
 

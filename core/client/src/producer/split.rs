@@ -1,6 +1,6 @@
 //! Splits a batch that is too large for its topic into smaller ones.
 
-use ottla_log::record::{
+use ottla_record::{
     BatchBuilder, BatchOptions, Compressors, HeaderRef, batches, increment_sequence,
 };
 

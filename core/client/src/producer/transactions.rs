@@ -83,7 +83,7 @@ pub(super) struct Transactions {
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenTransaction {
     /// The partitions that the coordinator knows, or may know if leaders add them.
-    added: BTreeSet<(Str, i32)>,
+    added: BTreeSet<TopicPartition>,
     added_groups: BTreeSet<Str>,
     offsets: Vec<GroupOffsets>,
     /// `Some(true)` once a commit was asked for, `Some(false)` an abort.
@@ -102,7 +102,7 @@ impl OpenTransaction {
     }
 
     /// Notes that a record or an offset has failed, so that the transaction can only be aborted.
-    pub fn fail(&mut self, error: &DeliveryError) {
+    pub(crate) fn fail(&mut self, error: &DeliveryError) {
         self.failure.get_or_insert_with(|| error.clone());
         self.has_strays = true;
     }
@@ -111,7 +111,7 @@ impl OpenTransaction {
 impl Transactions {
     /// Tells whether batches may be sent to `place`, a topic and partition. The partition must have
     /// been added to the open transaction, and the transaction must still be able to commit.
-    pub fn admits(&self, place: &(Str, i32)) -> bool {
+    pub(crate) fn admits(&self, place: &TopicPartition) -> bool {
         self.open
             .as_ref()
             .is_some_and(|open| !open.must_abort() && open.added.contains(place))
@@ -230,7 +230,7 @@ impl Producer {
 
         open.offsets.clear();
         let mut batches = Vec::new();
-        for ((topic, _), queue) in &mut self.queues {
+        for (TopicPartition { topic, .. }, queue) in &mut self.queues {
             for batch in queue.take_if(|batch| batch.request.is_none()) {
                 open.has_strays |= batch.sequence.is_some();
                 batches.push((topic.clone(), batch));

@@ -31,7 +31,7 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     /// Creates the heartbeat state of a share group member that subscribes to `topics` and has not
     /// joined yet.
-    pub fn new(group_id: Str, member_id: Str, topics: Vec<Str>) -> Self {
+    pub(crate) fn new(group_id: Str, member_id: Str, topics: Vec<Str>) -> Self {
         Self {
             group_id,
             member_id,
@@ -45,18 +45,18 @@ impl Heartbeat {
     }
 
     /// Tells whether the member has left its share group, with no heartbeat still in flight.
-    pub fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.epoch == LEAVE_EPOCH && self.asked.is_none()
     }
 
     /// Returns when the next share group heartbeat is due, if one is scheduled.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.due
     }
 
     /// Finds the coordinator or sends a heartbeat, if one is due. With `leaves`, leaves the group
     /// instead.
-    pub fn tick(&mut self, now: Instant, session: &mut Session, leaves: bool) {
+    pub(crate) fn tick(&mut self, now: Instant, session: &mut Session, leaves: bool) {
         self.due = self.due.filter(|at| *at > now && !leaves);
         if self.due.is_some() || self.asked.is_some() || self.epoch == LEAVE_EPOCH {
             return;
@@ -93,7 +93,7 @@ impl Heartbeat {
 
     /// Handles the response to a share consumer's FindCoordinator or heartbeat request. Fails only
     /// with a non-retriable error.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Instant,
         session: &mut Session,

@@ -3,13 +3,13 @@
 use ottla_base::ids::{TopicIdPartition, grouped};
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
 use ottla_protocol::messages::share_fetch_response::PartitionData;
 use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::{Compressors, batches};
 
 use super::{AcknowledgeType, Inbox, Receipt, ShareConsumerConfig, ShareEvent, SharedRecord};
 use crate::{Cluster, ConsumerRecord, Reply, RequestId};
@@ -39,7 +39,7 @@ pub(super) struct Line {
 
 impl Line {
     /// Creates the state of a share session with `broker` that is not yet open.
-    pub fn new(broker: i32) -> Self {
+    pub(crate) fn new(broker: i32) -> Self {
         Self {
             broker,
             ..Self::default()
@@ -47,19 +47,19 @@ impl Line {
     }
 
     /// Returns whether the share session is established or has a request in flight.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.epoch != OPEN_EPOCH || self.asked.is_some()
     }
 
     /// Returns whether the response belongs to this session's request in flight.
-    pub fn awaits(&self, reply: &Reply) -> bool {
+    pub(crate) fn awaits(&self, reply: &Reply) -> bool {
         self.asked == Some(reply.id)
     }
 
     /// Queues a share consumer's acknowledgement of the record that `receipt` identifies. `word`
     /// says whether to accept, release, reject or renew it. Returns false if the record is not
     /// currently acquired through this share session.
-    pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
+    pub(crate) fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
         let is_held = if word == AcknowledgeType::Renew {
             self.held.contains(&receipt)
         } else {
@@ -73,7 +73,7 @@ impl Line {
 
     /// Builds the next ShareFetch, if one is due: to fetch, only to acknowledge, or to close the
     /// session.
-    pub fn next_request(
+    pub(crate) fn next_request(
         &mut self,
         config: &ShareConsumerConfig,
         member_id: &Str,
@@ -172,7 +172,7 @@ impl Line {
 
     /// Records the id of the request now in flight to this broker. `None` means that sending failed
     /// because the broker is unknown, which ends the share session.
-    pub fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
+    pub(crate) fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
         self.asked = request;
         if request.is_none() {
             self.end(ErrorCode::NetworkException, inbox);
@@ -182,7 +182,7 @@ impl Line {
     /// Handles one broker's ShareFetch response, and puts its records and acknowledgement results
     /// in `inbox`. Returns false after an error, in which case the caller should refresh the
     /// metadata and back off.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         reply: &Reply,
         cluster: &Cluster,

@@ -1,3 +1,4 @@
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_client::assignor::*;
 use ottla_protocol::Str;
@@ -36,7 +37,10 @@ fn range_gives_the_first_members_what_does_not_divide() {
     assert_eq!(sizes(&given), [3, 2, 2]);
     assert_eq!(
         given[&Str::from("y")],
-        [(Str::from("a"), 3), (Str::from("a"), 4)]
+        [
+            TopicPartition::new(Str::from("a"), 3),
+            TopicPartition::new(Str::from("a"), 4)
+        ]
     );
 }
 
@@ -80,7 +84,7 @@ fn sticky_moves_no_more_than_it_must() {
 fn cooperative_members_get_nothing_that_another_still_holds() {
     let mut two = members(&[("x", &["a"]), ("y", &["a"])]);
     two.get_mut("x").unwrap().owned = (0..4)
-        .map(|partition| (Str::from("a"), partition))
+        .map(|partition| TopicPartition::new(Str::from("a"), partition))
         .collect();
     let first = Assignor::CooperativeSticky.assign(&topics(&[("a", 4)]), &two);
     assert_eq!(sizes(&first), [2, 0]);

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ottla_base::time::{Instant, Now};
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -16,6 +15,7 @@ use ottla_protocol::{
     ApiKey, Decoder, Encoder, ErrorCode, Message as _, Response, Uuid, decode_request_header,
     encode_response,
 };
+use ottla_record::Compressors;
 
 use ottla_client::{Consumer, LinkEffect, LinkEvent, LinkId, Producer, SessionConfig, Target};
 

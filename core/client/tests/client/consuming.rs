@@ -1,8 +1,7 @@
 //! The consumer beside brokers of other makers, and after an unclean election.
 
 use bytes::Bytes;
-use ottla_log::crc::{CrcAlgorithm, checksum};
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -15,6 +14,8 @@ use ottla_protocol::messages::{
     OffsetForLeaderEpochRequest, SyncGroupResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Message as _, Records, Str};
+use ottla_record::crc::{CrcAlgorithm, checksum};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 
 use super::brokers::{Asked, Brokers};
 use ottla_client::assignor::Assignor;
@@ -26,7 +27,16 @@ pub fn consumer(read_committed: bool) -> Consumer {
         read_committed,
         ..ConsumerConfig::default()
     };
-    Consumer::assign(config, vec![(("t".into(), 0), Some(0))])
+    Consumer::assign(
+        config,
+        vec![(
+            TopicPartition {
+                topic: "t".into(),
+                partition: 0,
+            },
+            Some(0),
+        )],
+    )
 }
 
 pub fn member() -> Consumer {
@@ -290,7 +300,15 @@ fn a_leader_that_is_older_than_a_commit_is_not_asked() {
     let mut brokers = Brokers::new(&[(1, 3)]);
     let mut consumer = consumer(false);
     let mut offsets = Vec::new();
-    consumer.resume_partition(brokers.now().monotonic, ("t".into(), 0), 70, 4);
+    consumer.resume_partition(
+        brokers.now().monotonic,
+        TopicPartition {
+            topic: "t".into(),
+            partition: 0,
+        },
+        70,
+        4,
+    );
     brokers.pass(&mut consumer, 2_000, |asked| {
         panic!("{:?} went to a replaced leader", asked.api)
     });

@@ -1,10 +1,11 @@
 //! Fair fetching within bounded memory, and batches that cannot be read.
 
 use bytes::Bytes;
-use ottla_log::record::BatchOptions;
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{Message as _, Records};
+use ottla_record::BatchOptions;
 
 use super::brokers::{Asked, Brokers};
 use super::consuming::{batch, consumer, fetch_offset, fetched, read};
@@ -13,7 +14,8 @@ use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent};
 const VALUE_BYTES: usize = 2_000;
 
 fn reader_of(partitions: i32, config: ConsumerConfig) -> Consumer {
-    let partitions = (0..partitions).map(|partition| (("t".into(), partition), Some(0)));
+    let partitions =
+        (0..partitions).map(|partition| (TopicPartition::new("t", partition), Some(0)));
     Consumer::assign(
         ConsumerConfig {
             session: Brokers::session(),
@@ -143,7 +145,7 @@ fn a_batch_that_cannot_be_read_stops_its_partition_until_the_caller_seeks() {
     ] {
         let mut brokers = Brokers::new(&[(1, 0)]);
         let mut consumer = consumer(false);
-        let partition = ("t".into(), 0);
+        let partition = TopicPartition::new("t", 0);
         let mut serve = |asked: &mut Asked| {
             let from = fetch_offset(asked) as usize;
             (from < 3).then(|| fetched(asked, log[from..].concat(), &[]))

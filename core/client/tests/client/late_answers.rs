@@ -17,7 +17,7 @@ use ottla_protocol::messages::{ListOffsetsRequest, SyncGroupResponse};
 use ottla_protocol::records::embedded::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
 };
-use ottla_protocol::{ApiKey, Encoder, Message as _, Str};
+use ottla_protocol::{ApiKey, Encoder, Message as _};
 
 use super::brokers::{Asked, Brokers, Client};
 use super::consuming::{found_coordinator, joined, member};
@@ -49,8 +49,8 @@ impl Client for Interrupted<'_> {
     }
 }
 
-fn partition() -> (Str, i32) {
-    ("t".into(), 0)
+fn partition() -> ottla_base::ids::TopicPartition {
+    ottla_base::ids::TopicPartition::new("t", 0)
 }
 
 fn resumed(auto_offset_reset: AutoOffsetReset, from: i64, leader_epoch: i32) -> Consumer {

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Message as _};
+use ottla_record::{Compressors, batches};
 
 use super::brokers::{Asked, Brokers};
 use super::logs::{Fault, Logs};

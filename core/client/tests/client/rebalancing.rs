@@ -1,7 +1,7 @@
 //! A member whose caller takes part in rebalances, and commits offsets of its own choice.
 
 use bytes::Bytes;
-use ottla_log::record::BatchOptions;
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -9,6 +9,7 @@ use ottla_protocol::messages::{
     FetchResponse, HeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Message as _, Uuid};
+use ottla_record::BatchOptions;
 
 use super::brokers::{Asked, Brokers};
 use super::consuming::{batch, fetch_offset, fetched, member_that_commits};
@@ -47,7 +48,10 @@ impl Group {
         group.pass(200);
         assert_eq!(
             group.consumer.take_rebalance(),
-            Some(Rebalance::Assigned(vec![("t".into(), 0)]))
+            Some(Rebalance::Assigned(vec![TopicPartition {
+                topic: "t".into(),
+                partition: 0
+            }]))
         );
         group
     }
@@ -96,7 +100,13 @@ impl Group {
     fn commit(&mut self, partition: i32, offset: i64) {
         let give_up = self.brokers.now().monotonic.plus_ms(2_000);
         self.consumer.commit_offsets(
-            vec![(("t".into(), partition), CommittedOffset::new(offset))],
+            vec![(
+                TopicPartition {
+                    topic: "t".into(),
+                    partition,
+                },
+                CommittedOffset::new(offset),
+            )],
             give_up,
         );
     }
@@ -172,7 +182,10 @@ fn a_member_keeps_its_session_and_joins_only_after_its_caller_has_finished() {
     group.consumer.finish_revocation();
     assert_eq!(
         group.consumer.take_rebalance(),
-        Some(Rebalance::Revoking(vec![("t".into(), 0)]))
+        Some(Rebalance::Revoking(vec![TopicPartition {
+            topic: "t".into(),
+            partition: 0
+        }]))
     );
     assert_eq!(group.consumer.poll(10), []);
     assert_eq!(group.pass(1_500), [ApiKey::Heartbeat; 3]);
@@ -186,7 +199,10 @@ fn a_member_keeps_its_session_and_joins_only_after_its_caller_has_finished() {
     assert_eq!(group.outcomes(), [Ok(())]);
     assert_eq!(
         group.consumer.take_rebalance(),
-        Some(Rebalance::Assigned(vec![("t".into(), 0)]))
+        Some(Rebalance::Assigned(vec![TopicPartition {
+            topic: "t".into(),
+            partition: 0
+        }]))
     );
 }
 
@@ -199,7 +215,10 @@ fn a_caller_that_does_not_finish_loses_its_partitions_after_max_poll_interval_ms
     assert!(group.pass(1_000).contains(&ApiKey::JoinGroup));
     assert_eq!(
         group.consumer.take_rebalance(),
-        Some(Rebalance::Lost(vec![("t".into(), 0)]))
+        Some(Rebalance::Lost(vec![TopicPartition {
+            topic: "t".into(),
+            partition: 0
+        }]))
     );
 }
 
@@ -261,7 +280,7 @@ fn a_coordinator_that_keeps_failing_is_looked_up_after_a_pause() {
 #[test]
 fn a_held_partition_keeps_its_records_back_until_it_is_resumed() {
     let mut group = Group::joined();
-    let partition = ("t".into(), 0);
+    let partition = TopicPartition::new("t", 0);
     group.consumer.hold(&partition, true);
     assert_eq!(
         (group.consumer.poll(10), group.consumer.position(&partition)),

@@ -4,13 +4,14 @@
 //! a partition of it may be unauthorized, offline, too long to replay, or blocked by an open
 //! transaction. The offsets of its groups are then polled with OffsetFetch in every round.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Now, Timestamp};
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord, Session,
 };
-use ottla_log::record::Compressors;
 use ottla_protocol::records::group::{GroupKey, GroupValue};
+use ottla_record::Compressors;
 
 use super::{Monitor, Step};
 use crate::{RuleSet, Tracker};
@@ -69,7 +70,7 @@ impl Monitor {
                 end.filter(|end| *end != progress.position.unwrap_or(0) && !topic.is_denied)
             {
                 topic.reading.insert(index, end);
-                assignment.push(((TOPIC.into(), index), progress.position));
+                assignment.push((TopicPartition::new(TOPIC, index), progress.position));
             }
         }
 
@@ -148,7 +149,7 @@ impl OffsetsTopic {
 
         // A reader with no lag that is short of the end is blocked by an open transaction.
         let has_ended = |(index, end): &(&i32, &i64)| {
-            let partition = (TOPIC.into(), **index);
+            let partition = ottla_base::ids::TopicPartition::new(TOPIC, **index);
             reader.position(&partition) >= Some(**end) || reader.lag(&partition) == Some(0)
         };
         let ended = self
@@ -158,7 +159,7 @@ impl OffsetsTopic {
             .map(|(index, end)| (*index, *end))
             .into_set();
         for (index, end) in ended {
-            let partition = (TOPIC.into(), index);
+            let partition = TopicPartition::new(TOPIC, index);
             self.end_partition(index, reader.position(&partition), end);
             self.reading.remove(&index);
             reader.remove_partition(&partition);

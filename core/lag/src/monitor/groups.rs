@@ -1,6 +1,7 @@
 //! The monitor's requests to coordinators: for groups, for members, and for the offsets that cannot
 //! be read from `__consumer_offsets`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Instant, Timestamp};
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::{Reply, assigned_partitions};
@@ -47,7 +48,7 @@ pub(super) struct Groups {
 }
 
 /// A member's host and client id, and its partitions.
-type Member = (Str, Str, Vec<(Str, i32)>);
+type Member = (Str, Str, Vec<TopicPartition>);
 
 impl Monitor {
     /// Rediscovers the consumer groups by sending ListGroups to every broker. The known
@@ -382,9 +383,12 @@ impl Groups {
                 client_id: client_id.to_string(),
                 member,
             };
-            let owned = partitions
-                .into_iter()
-                .map(|(topic, index)| ((topic.to_string(), index), owner.clone()));
+            let owned = partitions.into_iter().map(
+                |TopicPartition {
+                     topic,
+                     partition: index,
+                 }| ((topic.to_string(), index), owner.clone()),
+            );
             group.owners.extend(owned);
         }
     }
@@ -448,8 +452,12 @@ impl Groups {
 }
 
 /// Expands each topic's list of partition indexes into `(topic, index)` pairs.
-fn flatten<'a>(topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Vec<(Str, i32)> {
+fn flatten<'a>(topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Vec<TopicPartition> {
     topics
-        .flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)))
+        .flat_map(|(topic, indexes)| {
+            indexes
+                .iter()
+                .map(|index| TopicPartition::new(topic.clone(), *index))
+        })
         .collect()
 }

@@ -3,13 +3,13 @@
 use ottla_base::time::{Instant, Now, Timestamp};
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::Reply;
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
+use ottla_record::{Compressors, batches};
 
 use super::{Monitor, RequestPurpose, Step};
 use crate::tracker::{Partition, PlannedProbe};

@@ -7,10 +7,10 @@ use super::offset_map::OffsetMap;
 use super::transactions::{EndedTransaction, Transactions};
 use super::{CleaningStats, Removals};
 use crate::producer_state::{Marker, ProducerState};
-use crate::record::{
+use crate::txn_index::AbortedTxn;
+use ottla_record::{
     Batch, BatchHeader, Compressors, DeleteHorizon, FilteredBatch, RecordError, RecordView,
 };
-use crate::txn_index::AbortedTxn;
 
 /// The state that decides which records survive one compaction of a log.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct CleanedBatch {
 impl Filter<'_> {
     /// Compacts one batch by removing its obsolete records. The batch may be kept whole, shrunk or
     /// dropped. Batches must be passed in log order.
-    pub fn clean(
+    pub(crate) fn clean(
         &mut self,
         batch: &Batch,
         transactions: &mut Transactions,

@@ -10,9 +10,9 @@ use super::{StepContext, corrupt_batch_error};
 use crate::error::LogError;
 use crate::file_names::{LOG_SUFFIX, with_offset};
 use crate::log::Log;
-use crate::record::{Batch, Compressors, RecordError, record_views};
 use crate::segment::Segment;
 use crate::store::LogStore;
+use ottla_record::{Batch, Compressors, RecordError, record_views};
 
 const PREFETCHED_KEYS: usize = 32;
 
@@ -30,7 +30,7 @@ pub(super) struct Indexing {
 impl Indexing {
     /// Starts compaction's first pass, which finds each key's last offset in `from..to`. `to` must
     /// be a segment's base offset.
-    pub fn start<S: LogStore>(
+    pub(crate) fn start<S: LogStore>(
         store: &mut S,
         log: &Log<S>,
         from: i64,
@@ -60,7 +60,7 @@ impl Indexing {
 
     /// Reads the next batches to compact, and adds their keys to `map` until the budget in `work`
     /// is spent. Returns true once all are read or the map is full.
-    pub fn step<S: LogStore>(
+    pub(crate) fn step<S: LogStore>(
         &mut self,
         work: &mut StepContext<'_, S>,
         log: &Log<S>,

@@ -48,7 +48,7 @@ use super::file_names::{DIRTY_FILE, LOG_SUFFIX, with_offset};
 use super::log::Log;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
-use crate::record::{Batch, Compressors, RecordError};
+use ottla_record::{Batch, Compressors, RecordError};
 
 /// The cost of a compressed byte in a step's budget; an uncompressed byte costs 1.
 const COMPRESSED_BYTE_COST: u64 = 4;
@@ -139,7 +139,7 @@ pub struct CleaningStats {
     /// The number of records in the new segments.
     pub records_kept: u64,
     /// The number of records dropped because they had no key.
-    pub records_without_key: u64,
+    pub(crate) records_without_key: u64,
     /// The number of keys in the offset map.
     pub keys: usize,
 }

@@ -40,7 +40,12 @@ impl OffsetMap {
     /// Creates the log cleaner's hash table from record keys to offsets, with at most `entries_max`
     /// keys and `slots_max` slots. It is smaller if `records`, the number of records to index,
     /// allows. `k0` and `k1` are the SipHash key.
-    pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
+    pub(crate) fn new(
+        [k0, k1]: [u64; 2],
+        slots_max: usize,
+        entries_max: usize,
+        records: usize,
+    ) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);
         // A third of the slots stay free if `slots_max` allows, which keeps probes short.
@@ -61,17 +66,17 @@ impl OffsetMap {
 
     /// Tells whether the map is full. As in Kafka, a full map accepts no more writes, not even for
     /// a key that it already holds.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.entries >= self.entries_max
     }
 
     /// Returns the number of keys.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries
     }
 
     /// Sets the last offset of a key. Calls must come in offset order.
-    pub fn put(&mut self, [high, low]: KeyHash, offset: i64) {
+    pub(crate) fn put(&mut self, [high, low]: KeyHash, offset: i64) {
         let taken = [
             high,
             low,
@@ -104,7 +109,7 @@ impl OffsetMap {
 
     /// Loads the hash table slots of these keys into the CPU cache. Reading them together lets
     /// their cache misses overlap.
-    pub fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
         let slots = hashes.filter_map(|[high, _]| self.slots.get(self.initial_slot(high)));
         std::hint::black_box(slots.fold(0, |all, [first, _, last]| all ^ first ^ last));
     }
@@ -112,7 +117,7 @@ impl OffsetMap {
     /// Tells from a bitmap whether the record at `offset` is superseded by a later one with the
     /// same key. Returns `None` if the bitmap does not cover the offset; look the key up with
     /// [`OffsetMap::get`] then.
-    pub fn is_replaced(&self, offset: i64) -> Option<bool> {
+    pub(crate) fn is_replaced(&self, offset: i64) -> Option<bool> {
         let (index, bit) = self.bitmap_position(offset)?;
         self.replaced.get(index).map(|marks| marks & bit != 0)
     }
@@ -131,7 +136,7 @@ impl OffsetMap {
     }
 
     /// Returns the last offset of a key; `None` if the key is not in the map.
-    pub fn get(&self, key: &[u8]) -> Option<i64> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<i64> {
         let [high, low] = self.hash(key);
         let [.., found] = self
             .find_slot(high, low)
@@ -143,17 +148,17 @@ impl OffsetMap {
 
     /// Returns the offset up to which log compaction has scanned records into this key-to-offset
     /// map, or -1 before any.
-    pub fn latest_offset(&self) -> i64 {
+    pub(crate) fn latest_offset(&self) -> i64 {
         self.latest_offset
     }
 
     /// Records that compaction has scanned the log for keys up to and including `offset`, even if
     /// it found none there.
-    pub fn set_latest_offset(&mut self, offset: i64) {
+    pub(crate) fn set_latest_offset(&mut self, offset: i64) {
         self.latest_offset = offset;
     }
 
-    pub fn hash(&self, key: &[u8]) -> KeyHash {
+    pub(crate) fn hash(&self, key: &[u8]) -> KeyHash {
         let mut hasher = self.hasher;
         hasher.write(key);
         let hash = hasher.finish128();

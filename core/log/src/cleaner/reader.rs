@@ -7,9 +7,9 @@ use bytes::{Buf as _, Bytes};
 use crate::error::LogError;
 use crate::file_names::{LOG_SUFFIX, with_offset};
 use crate::log::Log;
-use crate::record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 use crate::segment::Segment;
 use crate::store::LogStore;
+use ottla_record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 
 /// A buffered reader of a segment's batches, which checks their checksums and offsets.
 #[derive(Clone, Debug)]
@@ -23,7 +23,11 @@ pub(super) struct BatchReader {
 
 impl BatchReader {
     /// Creates a reader at `position`, which must be the start of a batch.
-    pub fn new<S: LogStore>(log: &Log<S>, segment: &Segment<S::File>, position: u64) -> Self {
+    pub(crate) fn new<S: LogStore>(
+        log: &Log<S>,
+        segment: &Segment<S::File>,
+        position: u64,
+    ) -> Self {
         let end = log.segment_end(log.segment_index(segment.base_offset).unwrap_or(0));
         Self {
             position,
@@ -33,7 +37,7 @@ impl BatchReader {
     }
 
     /// Returns the byte position of the next batch.
-    pub fn position(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
@@ -42,7 +46,7 @@ impl BatchReader {
     ///
     /// Errors: [`LogError::Corrupt`] for an incomplete batch or a wrong checksum, which a rewrite
     /// would otherwise replace with a valid one.
-    pub fn next<S: LogStore>(
+    pub(crate) fn next<S: LogStore>(
         &mut self,
         store: &mut S,
         segment: &Segment<S::File>,

@@ -13,10 +13,10 @@ use super::{CleaningStats, StepContext, corrupt_batch_error};
 use crate::error::LogError;
 use crate::file_names::CLEANED_SUFFIX;
 use crate::log::Log;
-use crate::record::{Batch, BatchHeader};
 use crate::segment::Segment;
 use crate::store::{LogStore, StoreError};
 use crate::txn_index::AbortedTxn;
+use ottla_record::{Batch, BatchHeader};
 
 /// A file of records is at most this long, for its index to hold all positions.
 const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
@@ -90,7 +90,7 @@ pub(super) struct Rewrite<F> {
 impl<F: Clone> Rewrite<F> {
     /// Begins compacting the segments in `sources` into one, by creating the new segment's
     /// `.cleaned` files. `sources` must not be empty.
-    pub fn start<S: LogStore<File = F>>(
+    pub(crate) fn start<S: LogStore<File = F>>(
         store: &mut S,
         log: &Log<S>,
         sources: SegmentGroup,
@@ -109,7 +109,7 @@ impl<F: Clone> Rewrite<F> {
 
     /// Copies surviving records until the step's budget is spent. Returns true when the new segment
     /// is complete and only needs a sync.
-    pub fn step<S: LogStore<File = F>>(
+    pub(crate) fn step<S: LogStore<File = F>>(
         &mut self,
         work: &mut StepContext<'_, S>,
         log: &Log<S>,

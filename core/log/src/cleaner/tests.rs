@@ -5,12 +5,12 @@ use bytes::Bytes;
 use super::*;
 use crate::file_names::LOG_SUFFIX;
 use crate::log_file::LogFile;
-use crate::record::{
-    BatchBuilder, BatchOptions, CompressionType, Compressors, EndTxnMarker, HeaderRef, Record,
-};
 use crate::store::LogStore;
 use crate::tests::{append, fresh, now, options};
 use crate::{AppendBatch, AppendOrigin, LogConfig, MemoryStore};
+use ottla_record::{
+    BatchBuilder, BatchOptions, CompressionType, Compressors, EndTxnMarker, HeaderRef, Record,
+};
 
 mod choice;
 mod crash;

@@ -6,8 +6,8 @@
 use ottla_base::tree::{BTreeMap, BTreeSet};
 
 use crate::producer_state::Marker;
-use crate::record::BatchHeader;
 use crate::txn_index::AbortedTxn;
+use ottla_record::BatchHeader;
 
 /// The log cleaner's tracker of committed and aborted transactions, as of the offset that cleaning
 /// has reached.
@@ -36,7 +36,7 @@ pub(super) enum EndedTransaction {
 impl Transactions {
     /// Registers aborted transactions from the transaction index, so that the cleaner recognises
     /// their batches when it reaches them. Adding one twice has no effect.
-    pub fn expect_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
+    pub(crate) fn expect_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         self.ahead.extend(
             aborted
                 .into_iter()
@@ -46,7 +46,7 @@ impl Transactions {
 
     /// Records that the log cleaner has read a data batch, so that the batch's transaction is known
     /// to be non-empty. Returns true if that transaction was aborted.
-    pub fn saw_batch(&mut self, header: &BatchHeader) -> bool {
+    pub(crate) fn saw_batch(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
@@ -64,7 +64,7 @@ impl Transactions {
     }
 
     /// Tells whether a commit or abort marker disagrees with the index of aborted transactions.
-    pub fn contradicts(&self, header: &BatchHeader, marker: &Marker) -> bool {
+    pub(crate) fn contradicts(&self, header: &BatchHeader, marker: &Marker) -> bool {
         if marker.marker.is_commit {
             self.aborted
                 .get(&header.producer_id)
@@ -77,7 +77,7 @@ impl Transactions {
     /// Stops tracking a transaction when compaction reaches its control batch. The result tells
     /// whether the log still has data batches of that transaction. `marker` is the commit or abort
     /// marker, or `None` if the batch holds none.
-    pub fn saw_control(
+    pub(crate) fn saw_control(
         &mut self,
         header: &BatchHeader,
         marker: Option<&Marker>,

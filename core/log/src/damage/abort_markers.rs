@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use crate::record::{Batch, BatchHeader, EndTxnMarker};
 use crate::{AbortedTxn, Log, LogError, LogStore};
+use ottla_record::{Batch, BatchHeader, EndTxnMarker};
 
 impl<S: LogStore> Log<S> {
     /// Recreates abort markers that are missing from `batches`, another replica's copy of this

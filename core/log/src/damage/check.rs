@@ -14,11 +14,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::Damage;
-use crate::crc::Digest;
 use crate::producer_state::Marker;
-use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::scan::checksummed_part;
 use crate::{AbortedTxn, ProducerState};
+use ottla_record::crc::Digest;
+use ottla_record::{BATCH_HEADER_SIZE, BatchHeader};
 
 /// The distance within which damaged ranges merge: several batches at Kafka's default size limit.
 const NEARBY_BYTES: u64 = 4 << 20;

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::{Buf as _, Bytes};
 
-use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError};
+use ottla_record::{BATCH_HEADER_SIZE, BatchHeader};
 
 /// Below this size, copying a batch costs less than a further call for the next header.
 const SMALL_BATCH_BYTES: usize = 4 << 10;

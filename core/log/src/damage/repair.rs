@@ -14,14 +14,14 @@ use ottla_base::time::Now;
 
 use super::base_offsets::Correction;
 use super::{BatchCheck, Damage};
-use crate::crc::{CrcAlgorithm, checksum};
 use crate::file_names::{
     DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT, SET_ASIDE_SUFFIX, with_offset,
 };
-use crate::record::{Batch, batches};
 use crate::scan::Scan;
 use crate::segment::BatchAt;
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, Segment, recovery};
+use ottla_record::crc::{CrcAlgorithm, checksum};
+use ottla_record::{Batch, batches};
 
 /// The bytes that one step checks or copies.
 const STEP_BYTES: u64 = 1 << 20;

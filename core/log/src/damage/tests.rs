@@ -3,9 +3,9 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use crate::tests::{DIR, append, batch, batch_of, fresh, now, options, read_bases, small};
 use crate::{FetchIsolation, LogConfig, MemoryStore, OpenLog, Recovery};
+use ottla_record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 
 #[derive(Clone)]
 struct Replica {

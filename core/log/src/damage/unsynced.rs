@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use super::Damage;
-use crate::record::{BATCH_HEADER_SIZE, BatchHeader, BatchView};
 use crate::{LogError, LogStore, Segment};
+use ottla_record::{BATCH_HEADER_SIZE, BatchHeader, BatchView};
 
 /// A write that a power loss interrupts leaves zeros up to the end of a sector.
 const SECTOR_BYTES: u64 = 512;

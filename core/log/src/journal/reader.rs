@@ -8,7 +8,9 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Uuid;
 
-use super::{ENTRY_HEADER_BYTES, Entry, FRAME_HEADER_BYTES, HEADER_BYTES, SIGNATURE, checksum};
+use super::{
+    ENTRY_HEADER_BYTES, Entry, FRAME_HEADER_BYTES, HEADER_BYTES, SIGNATURE, SIGNATURE_V1, checksum,
+};
 use crate::SegmentPosition;
 
 /// The result of reading a journal file: each partition's entries that are still valid for replay,
@@ -40,14 +42,17 @@ pub(super) fn read(mut file: Bytes) -> Option<Contents> {
         return Some(Contents::default());
     }
 
-    take(&mut header, SIGNATURE.len()).filter(|signature| **signature == SIGNATURE)?;
+    take(&mut header, SIGNATURE.len())
+        .filter(|signature| **signature == SIGNATURE || **signature == SIGNATURE_V1)?;
     let salt = header.get_u64();
     let half_bytes = header.get_u64();
     if header.get_u32() != checksum(salt, half_bytes, &[]) {
         return None;
     }
 
-    let is_cut = (file.len() as u64) < half_bytes.saturating_mul(2);
+    let mut last_page = file.iter().rev().take(HEADER_BYTES as usize);
+    let is_cut =
+        (file.len() as u64) < half_bytes.saturating_mul(2) && last_page.any(|byte| *byte != 0);
     let halves =
         [file.split_to(file.len().min(half_bytes as usize)), file].map(|half| frames(half, salt));
     let mut contents = Contents {

@@ -11,8 +11,8 @@ use super::{Entry, reader};
 use crate::file_names::{self, DirName, LOG_SUFFIX};
 use crate::log_dir_files::CLEAN_SHUTDOWN_FILE;
 use crate::log_file::LogFile;
-use crate::record::{BatchHeader, batch_views};
 use crate::{LogError, LogStore, StoreError, partition_metadata};
+use ottla_record::{BatchHeader, batch_views};
 
 /// The outcome of restoring records from a log directory's journal into their segments: the files
 /// to sync, the bytes restored, and any reasons why records may be missing.

@@ -26,8 +26,9 @@ impl Disk {
         let (mut store, mut log) = fresh(small());
         partition_metadata::write(&mut store, DIR, ID.topic_id).unwrap();
         append(&mut log, &mut store, &batch(1, 10, 0), 0);
-        let writer = Writer::create(&mut store, log_dir(), 1 << 13, 5).unwrap();
-        while writer.grow(&mut store).unwrap() {}
+        let mut writer = Writer::create(&mut store, log_dir(), 1 << 13, 5).unwrap();
+        writer.grown(&mut store).unwrap();
+        assert!(writer.grow(&mut store).unwrap());
         let mut disk = Self { store, log, writer };
         (0..3).for_each(|_| disk.journal());
         disk

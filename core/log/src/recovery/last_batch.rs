@@ -6,8 +6,8 @@
 use std::io::IoSlice;
 use std::ops::Range;
 
-use crate::record::{BatchView, MAGIC_V2};
 use crate::{LogStore, Segment, StoreError};
+use ottla_record::{BatchView, MAGIC_V2};
 
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 /// The base offset and the length, which counts the bytes after them.

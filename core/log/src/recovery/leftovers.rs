@@ -1,6 +1,6 @@
 //! Files that an earlier run left in a partition's directory and that are not part of the log.
 
-use ottla_base::planted::{Mutation, Planted};
+use ottla_planted::{Mutation, Planted};
 
 use super::OpenLog;
 use crate::error::LogError;
@@ -19,8 +19,10 @@ pub(super) struct DirectoryState {
     pub has_changed: bool,
     /// True if an earlier run was interrupted while it changed the log's set of files.
     pub was_interrupted: bool,
+    /// The new names of stale `.swap` files.
+    pub set_aside: Vec<String>,
     /// The marker file that says that an earlier cut or index rebuild may not be synced.
-    pub unsettled_marker: Option<UnsettledMarker>,
+    pub(crate) unsettled_marker: Option<UnsettledMarker>,
 }
 
 /// Removes the files left in a log by an interrupted segment deletion or compaction, and index
@@ -32,11 +34,12 @@ pub(super) fn remove_leftovers<S: LogStore>(
     let dir = &options.dir;
     let planted = options.config.planted;
     inject_swap_bug(store, dir, planted)?;
-    let has_swapped = swap::finish(store, dir)?;
+    let swaps = swap::finish(store, dir, options.clean_shutdown)?;
     let mut found = DirectoryState {
         entries: Vec::new(),
-        has_changed: has_swapped,
-        was_interrupted: has_swapped,
+        has_changed: swaps.has_completed || !swaps.set_aside.is_empty(),
+        was_interrupted: swaps.has_completed,
+        set_aside: swaps.set_aside,
         unsettled_marker: None,
     };
     let entries = store.list(dir)?;

@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use crate::record::BATCH_HEADER_SIZE;
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
+use ottla_record::BATCH_HEADER_SIZE;
 
 /// Fallback evidence of whether a transaction committed or aborted, for when log recovery finds its
 /// marker damaged. The evidence comes from a producer snapshot and the segment's
@@ -24,7 +24,11 @@ impl TransactionOutcomes {
     /// Loads the newest producer snapshot at or below the offset `synced`, as evidence of how
     /// transactions ended in case their markers are damaged. Call it before recovery removes that
     /// file.
-    pub fn read<S: LogStore>(store: &mut S, log: &Log<S>, synced: i64) -> Result<Self, LogError> {
+    pub(crate) fn read<S: LogStore>(
+        store: &mut S,
+        log: &Log<S>,
+        synced: i64,
+    ) -> Result<Self, LogError> {
         let Some(&offset) = log.snapshots.iter().rfind(|offset| **offset <= synced) else {
             return Ok(Self::default());
         };
@@ -38,7 +42,7 @@ impl TransactionOutcomes {
     /// Advances `producers` past the unreadable `offsets` of the segment at `index`, during
     /// recovery. Commit or abort markers may have been lost there. Their outcomes are inferred,
     /// where possible, from the producer snapshot and the aborted transaction indexes.
-    pub fn skip<S: LogStore>(
+    pub(crate) fn skip<S: LogStore>(
         &self,
         store: &mut S,
         log: &mut Log<S>,

@@ -4,16 +4,16 @@
 //! records. It is set aside where the other files prove it superseded. Otherwise the log does not
 //! open.
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 
 use super::{OpenLog, Recovery, leftovers};
 use crate::damage::segment_list;
 use crate::file_list::set_aside;
 use crate::file_names::{self, LOG_SUFFIX, LOST_SUFFIX, SNAPSHOT_SUFFIX};
-use crate::record::BatchHeader;
 use crate::scan::{Scan, ScanError};
 use crate::store::Entry;
 use crate::{LeaderEpochs, LogError, LogStore, Segment, StoreError};
+use ottla_record::BatchHeader;
 
 /// The files of a log that is being opened.
 pub(super) struct Files<'a, F> {
@@ -22,7 +22,7 @@ pub(super) struct Files<'a, F> {
     pub segments: &'a [Segment<F>],
     pub epochs: &'a LeaderEpochs,
     /// From this offset on, a power loss may explain an overlap.
-    pub synced_end: i64,
+    pub(crate) synced_end: i64,
 }
 
 impl<F: Clone> Files<'_, F> {
@@ -30,7 +30,7 @@ impl<F: Clone> Files<'_, F> {
     /// the folder again until none is returned.
     ///
     /// Errors: [`LogError::Corrupt`] names two segments of which either may be the current one.
-    pub fn set_superseded_aside<S: LogStore<File = F>>(
+    pub(crate) fn set_superseded_aside<S: LogStore<File = F>>(
         &self,
         store: &mut S,
     ) -> Result<Vec<String>, LogError> {

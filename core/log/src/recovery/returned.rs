@@ -3,8 +3,8 @@
 use crate::error::LogError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::Log;
-use crate::record::BatchHeader;
 use crate::store::LogStore;
+use ottla_record::BatchHeader;
 
 /// Restores the epochs of deleted records that a crash brought back: the epoch file is trimmed at
 /// once, but the new log start can be lost. A log truncated to those records would otherwise have

@@ -9,8 +9,8 @@ use std::io::IoSlice;
 use ottla_base::time::Now;
 
 use crate::file_names::{LOG_SUFFIX, with_offset};
-use crate::record::BATCH_HEADER_SIZE;
 use crate::{Log, LogError, LogStore, Segment, StoreError};
+use ottla_record::BATCH_HEADER_SIZE;
 
 const DAMAGE: [u8; BATCH_HEADER_SIZE] = [0xff; BATCH_HEADER_SIZE];
 

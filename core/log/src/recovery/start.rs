@@ -1,7 +1,7 @@
 //! The start of a recovery: opens the log's files, and decides which segments are read whole.
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
+use ottla_planted::Mutation;
 
 use super::outcomes::TransactionOutcomes;
 use super::{
@@ -44,6 +44,7 @@ impl<S: LogStore> Recovery<S> {
             entries,
             has_changed,
             was_interrupted,
+            set_aside,
             unsettled_marker,
         } = leftovers::remove_leftovers(store, &options)?;
         let is_unsettled = unsettled_marker.is_some();
@@ -70,6 +71,7 @@ impl<S: LogStore> Recovery<S> {
         if !superseded.is_empty() {
             drop(segments);
             let mut recovery = Self::start_tiered(store, now, options, is_tiered)?;
+            let superseded = set_aside.into_iter().chain(superseded);
             recovery.superseded.splice(..0, superseded);
             overlaps::sync_set_aside(&mut recovery);
             return Ok(recovery);
@@ -242,10 +244,10 @@ impl<S: LogStore> Recovery<S> {
         let last = log.segments.len().saturating_sub(1);
         let current = first_unreplayed.min(first_whole).min(last);
         let synced_end = (is_proven_synced && !is_believed).then_some(options.recovery_point);
-        Ok(Self {
+        let mut recovery = Self {
             has_unread_list: has_file(SEGMENT_LIST_FILE),
             lost_segments: Vec::new(),
-            superseded: Vec::new(),
+            superseded: set_aside,
             log,
             options,
             checkpointed,
@@ -263,7 +265,11 @@ impl<S: LogStore> Recovery<S> {
             was_stopped,
             tolerated: ToleratedDamage::default(),
             started: now,
-        })
+        };
+        if !recovery.superseded.is_empty() {
+            overlaps::sync_set_aside(&mut recovery);
+        }
+        Ok(recovery)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The walk of a recovery: checks one batch after another, and cuts the log at a torn one.
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 
 use super::{Recovery, Truncation, ignore_no_space, last_batch};
 use crate::error::LogError;

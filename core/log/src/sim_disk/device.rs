@@ -54,7 +54,7 @@ enum Change {
 
 /// A simulated disk with its page cache, which tracks the data that would survive a power loss.
 #[derive(Clone, Default)]
-pub struct Device {
+pub(crate) struct Device {
     cache: MemoryStore,
     /// The directories in the cache, by path.
     directories: BTreeMap<String, DirectoryId>,
@@ -94,7 +94,7 @@ impl PendingSync {
 
 impl Device {
     /// Creates an empty device.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             next_directory: 1,
             ..Self::default()
@@ -111,7 +111,7 @@ impl Device {
     }
 
     /// Creates a device that holds one empty, durable directory.
-    pub fn with_directory(path: &str) -> Self {
+    pub(crate) fn with_directory(path: &str) -> Self {
         let mut disk = Self::new();
         // This cannot fail on an empty device.
         _ = disk.create_dir(path);
@@ -178,7 +178,7 @@ impl Device {
 
     /// Begins a simulated fsync of `targets` by capturing their current contents. Later writes are
     /// not covered.
-    pub fn pending(&mut self, targets: &[SyncTarget<Device>]) -> PendingSync {
+    pub(crate) fn pending(&mut self, targets: &[SyncTarget<Device>]) -> PendingSync {
         let mut pending = PendingSync {
             number: self.next_number,
             files: Vec::new(),
@@ -220,7 +220,7 @@ impl Device {
     }
 
     /// Completes a sync, which makes the writes that it covered durable.
-    pub fn make_durable(&mut self, pending: PendingSync) {
+    pub(crate) fn make_durable(&mut self, pending: PendingSync) {
         let PendingSync {
             number,
             files,
@@ -379,7 +379,7 @@ fn torn_content(old: &Content, new: &Content, rng: &mut Rng) -> Content {
 
 impl Device {
     /// Simulates a power loss: unsynced data is kept, lost or torn at random.
-    pub fn power_loss(&mut self, rng: &mut Rng) -> Losses {
+    pub(crate) fn power_loss(&mut self, rng: &mut Rng) -> Losses {
         self.next_number += 1;
         // A prefix of each directory's changes has reached the disk.
         let mut waiting: BTreeMap<DirectoryId, u64> = BTreeMap::new();
@@ -428,7 +428,7 @@ impl Device {
 
     /// Simulates a failed fsync. As on Linux, the unwritten pages are marked clean, so later syncs
     /// skip them unless they change again.
-    pub fn forsake(&mut self, pending: PendingSync) {
+    pub(crate) fn forsake(&mut self, pending: PendingSync) {
         self.forsaken.extend(
             pending
                 .files
@@ -438,12 +438,12 @@ impl Device {
     }
 
     /// Returns a file's size in bytes.
-    pub fn len_of(&self, inode: Inode) -> u64 {
+    pub(crate) fn len_of(&self, inode: Inode) -> u64 {
         self.cache.content(inode).map_or(0, Content::len)
     }
 
     /// Returns the size in bytes of a file, or of all the files below a directory.
-    pub fn len_at(&self, path: &str) -> u64 {
+    pub(crate) fn len_at(&self, path: &str) -> u64 {
         self.files_at(path).map(|inode| self.len_of(inode)).sum()
     }
 
@@ -457,7 +457,7 @@ impl Device {
     }
 
     /// Flips a bit of a file, in the cache and on the disk.
-    pub fn flip(&mut self, inode: Inode, position: u64, bit: u8) {
+    pub(crate) fn flip(&mut self, inode: Inode, position: u64, bit: u8) {
         let turned = |content: &Content| {
             let index = usize::try_from(position / PAGE_SIZE as u64).unwrap_or(usize::MAX);
             let within = usize::try_from(position % PAGE_SIZE as u64).unwrap_or(0);

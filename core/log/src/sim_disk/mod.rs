@@ -9,8 +9,8 @@ use std::io::IoSlice;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
+use ottla_planted::{Mutation, Planted};
 
 use self::device::Device;
 pub use self::device::{Losses, PendingSync};

@@ -5,7 +5,7 @@ use ottla_base::rng::Rng;
 
 use super::*;
 use crate::memory::{Content, Node, PAGE_SIZE};
-use crate::record::batches;
+use ottla_record::batches;
 
 /// Simulates a power loss: each file keeps its synced bytes, and random unsynced pages.
 fn lose_power(durable: &MemoryStore, cached: &MemoryStore, rng: &mut Rng) -> MemoryStore {

@@ -313,7 +313,7 @@ fn old_messages_are_copied_as_batches() {
         .into_bytes()
     };
     let old = |offset, magic| {
-        crate::record::down_convert(&at(offset), magic, 0, 1_000, &Compressors::default()).unwrap()
+        ottla_record::down_convert(&at(offset), magic, 0, 1_000, &Compressors::default()).unwrap()
     };
     let fetched = [old(0, 0), old(2, 1), at(4), old(6, 1).slice(..30)].concat();
     log.append_as_follower(&mut store, now(0), 0, &fetched)

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::producer_snapshot;
-use crate::record::EndTxnMarker;
+use ottla_record::EndTxnMarker;
 
 fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i32, count: i32) -> Batch {
     let options = BatchOptions {
@@ -131,7 +131,7 @@ fn silent_producers_are_forgotten_but_not_in_a_transaction() {
     assert_eq!(log.producers().producers().count(), 2);
 
     let mut producers = log.producers().clone();
-    producers.remove_expired(1_000 + 86_399_999, 86_400_000);
+    producers.remove_expired_below(i64::MAX, 1_000 + 86_399_999, 86_400_000);
     assert_eq!(producers.producers().count(), 2);
     log.remove_expired_producers(1_000 + 86_400_000);
     assert_eq!(
@@ -196,7 +196,7 @@ fn every_batch_in_flight_is_recognised_after_a_restart() {
         let (mut store, mut log) = fresh(config.clone());
         let mut in_flight = Vec::new();
         for n in 0..5 {
-            let batch = sequenced(9, 0, crate::record::increment_sequence(first, n * 2), 2);
+            let batch = sequenced(9, 0, ottla_record::increment_sequence(first, n * 2), 2);
             in_flight.push((append(&mut log, &mut store, &batch, 0).first_offset, batch));
             (0..3).for_each(|own| {
                 _ = append(

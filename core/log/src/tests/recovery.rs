@@ -711,7 +711,19 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     let mut undone = store.clone();
     let mut finished = store.clone();
 
-    let (mut log, report) = reopen(&mut finished, 20, true).unwrap();
+    // With the old segments all there, or after a clean stop, it may be an older copy's.
+    for was_stopped in [true, false] {
+        let mut stale = store.clone();
+        let (mut log, _) = reopen(&mut stale, 20, was_stopped).unwrap();
+        assert_eq!(read_bases(&mut log, &mut stale, 0, 10_000), [0, 2, 4]);
+        let aside = format!("{DIR}/{}", with_offset(0, ".log.swap.set-aside"));
+        assert_eq!(stale.read(&aside).unwrap(), merged);
+    }
+
+    let [old, deleted] =
+        [".log", ".log.deleted"].map(|suffix| format!("{DIR}/{}", with_offset(0, suffix)));
+    finished.rename(&old, &deleted).unwrap();
+    let (mut log, report) = reopen(&mut finished, 20, false).unwrap();
     assert_eq!(
         log.segments()
             .iter()

@@ -240,12 +240,12 @@ pub fn kept_from(key: ApiKey) -> i16 {
 }
 
 /// Tells whether only consumers from before Kafka 0.11 use this API version.
-pub fn is_of_old_consumers(key: ApiKey, version: i16) -> bool {
+pub(crate) fn is_of_old_consumers(key: ApiKey, version: i16) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::ListOffsets) && version < kept_from(key)
 }
 
 /// Tells whether ApiVersions advertises a supported API. The telemetry APIs depend on a setting.
-pub fn is_offered(config: &BrokerConfig, api: &Supported) -> bool {
+pub(crate) fn is_offered(config: &BrokerConfig, api: &Supported) -> bool {
     config.ottla_client_telemetry_enable
         || !matches!(
             api.key,

@@ -410,11 +410,11 @@ impl<S: LogStore> Cleaner<S> {
 mod tests {
     use std::sync::Arc;
 
+    use crate::trace::Traces;
     use ottla_base::time::Now;
-    use ottla_base::trace::Traces;
     use ottla_log::MemoryStore;
-    use ottla_log::record::Compressors;
     use ottla_protocol::records::metadata::ConfigRecord;
+    use ottla_record::Compressors;
 
     use super::*;
     use crate::broker::{Shard, ShardEvent};

@@ -56,7 +56,7 @@ pub fn controller_id(image: &MetadataImage) -> i32 {
 
 /// Picks a random live broker to report to a client as the controller, or −1 if there is none. This
 /// spreads the work of forwarding admin requests over the brokers.
-pub fn drawn_controller_id(image: &MetadataImage, seed: u64) -> i32 {
+pub(crate) fn drawn_controller_id(image: &MetadataImage, seed: u64) -> i32 {
     let count = u64::try_from(image.unfenced_brokers().count()).unwrap_or(0);
     let drawn = usize::try_from(Rng::from_seed(seed).below(count.max(1))).unwrap_or(0);
     image

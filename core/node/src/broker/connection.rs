@@ -10,13 +10,13 @@ mod limits;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use authentication::{Authentication, LoginContext, Verdict};
 use bytes::Bytes;
 use limits::{Limits, ThrottledResponse};
 use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
 use ottla_protocol::{ApiKey, Str};
 
@@ -38,9 +38,9 @@ use crate::security::realm::Realm;
 /// The start of the reason for closing a connection whose login has failed.
 pub const LOGIN_FAILED: &str = "Failed authentication: ";
 /// The most requests that are read ahead of the one being executed.
-pub const BACKLOG_MAX: usize = 2;
+pub(crate) const BACKLOG_MAX: usize = 2;
 /// The most Produce requests that one connection has in flight.
-pub const PRODUCES_MAX: usize = 16;
+pub(crate) const PRODUCES_MAX: usize = 16;
 
 /// The state machine of one client connection: it authenticates the client, runs each request
 /// through the ACLs and its handler, and applies quotas.

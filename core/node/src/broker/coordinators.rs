@@ -12,7 +12,7 @@ use ottla_base::time::Instant;
 use ottla_log::LogStore;
 
 use self::partition::TopicCoordinators;
-pub use self::partition::{PartitionCoordinator, PartitionCoordinators};
+pub(crate) use self::partition::{PartitionCoordinator, PartitionCoordinators};
 use super::Message;
 use super::cluster_view::OFFSETS_TOPIC;
 use super::internal_topics::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
@@ -31,7 +31,7 @@ pub type GroupCoordinators = PartitionCoordinators<GroupCoordinator>;
 /// The group, transaction and share coordinators of one shard: one for each partition of their
 /// internal topics that the shard leads.
 #[derive(Clone, Debug)]
-pub struct Coordinators {
+pub(crate) struct Coordinators {
     /// The group coordinators, on `__consumer_offsets`.
     pub groups: GroupCoordinators,
     /// The transaction coordinators, on `__transaction_state`.
@@ -42,7 +42,7 @@ pub struct Coordinators {
 
 impl Coordinators {
     /// Creates an empty set of coordinators.
-    pub fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
+    pub(crate) fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
         Self {
             groups: PartitionCoordinators::new(config.clone(), published.clone()),
             shares: PartitionCoordinators::new(config.clone(), published.clone()),

@@ -8,14 +8,14 @@ use crate::metadata::MetadataImage;
 /// The brokers that a response names as partition leaders. They are collected so that the response
 /// can also list their addresses (KIP-951).
 #[derive(Clone, Debug, Default)]
-pub struct CurrentLeaders {
+pub(crate) struct CurrentLeaders {
     named: SmallSet<i32>,
 }
 
 impl CurrentLeaders {
     /// Returns a partition's leader id and leader epoch for a response that redirects the client.
     /// The leader is remembered, so that its address can be added to that response.
-    pub fn of(
+    pub(crate) fn of(
         &mut self,
         image: &MetadataImage,
         topic_id: Uuid,
@@ -28,7 +28,7 @@ impl CurrentLeaders {
 
     /// Returns the id, host, port and rack of each partition leader to which a response redirects
     /// the client (KIP-951). The address is that of `listener`. Fenced brokers are left out.
-    pub fn endpoints<'a>(
+    pub(crate) fn endpoints<'a>(
         &self,
         image: &'a MetadataImage,
         listener: &'a str,

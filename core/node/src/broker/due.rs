@@ -13,7 +13,7 @@ pub(super) struct PartitionDeadlines {
 
 impl PartitionDeadlines {
     /// Sets a partition's deadline, or clears it with `None`.
-    pub fn set(&mut self, id: TopicIdPartition, deadline: Option<Instant>) {
+    pub(crate) fn set(&mut self, id: TopicIdPartition, deadline: Option<Instant>) {
         let before = match deadline {
             Some(at) => self.by_partition.insert(id, at),
             None => self.by_partition.remove(&id),
@@ -25,12 +25,12 @@ impl PartitionDeadlines {
     }
 
     /// Returns the earliest deadline.
-    pub fn first(&self) -> Option<Instant> {
+    pub(crate) fn first(&self) -> Option<Instant> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
     /// Returns the partition with the earliest deadline, if that has passed by `now`.
-    pub fn next(&self, now: Instant) -> Option<TopicIdPartition> {
+    pub(crate) fn next(&self, now: Instant) -> Option<TopicIdPartition> {
         self.by_time
             .first()
             .filter(|(at, _)| *at <= now)
@@ -38,7 +38,7 @@ impl PartitionDeadlines {
     }
 
     /// Returns the partitions whose deadlines have passed by `now`, earliest first.
-    pub fn by(&self, now: Instant) -> Vec<TopicIdPartition> {
+    pub(crate) fn by(&self, now: Instant) -> Vec<TopicIdPartition> {
         self.by_time
             .iter()
             .take_while(|(at, _)| *at <= now)

@@ -10,7 +10,7 @@ use crate::metadata::topics::TopicImage;
 
 /// The parts of a request, grouped by the shard that owns their partition.
 #[derive(Clone, Debug)]
-pub struct FanOut<'a, P> {
+pub(crate) struct FanOut<'a, P> {
     map: &'a ShardMap,
     shards: u16,
     parts: SmallMap<ShardId, Vec<P>>,
@@ -19,7 +19,7 @@ pub struct FanOut<'a, P> {
 impl<'a, P> FanOut<'a, P> {
     /// Creates an empty collection that groups a request's partitions by the shard that owns them.
     /// `shards` is the node's number of shards.
-    pub fn over(config: &'a BrokerConfig, shards: u16) -> Self {
+    pub(crate) fn over(config: &'a BrokerConfig, shards: u16) -> Self {
         Self {
             map: &config.shard_map,
             shards,
@@ -29,30 +29,30 @@ impl<'a, P> FanOut<'a, P> {
 
     /// Adds `part`, one partition's share of a request, to the list for the shard that owns
     /// `partition`.
-    pub fn add(&mut self, partition: TopicIdPartition, part: P) {
+    pub(crate) fn add(&mut self, partition: TopicIdPartition, part: P) {
         self.parts
             .or_default(self.map.shard_of(partition, self.shards))
             .push(part);
     }
 
     /// Returns the number of shards that have parts.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.parts.len()
     }
 
     /// Tells whether no shard has a part.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// Yields each shard with the parts of the request that concern its partitions.
-    pub fn into_parts(self) -> impl Iterator<Item = (ShardId, Vec<P>)> {
+    pub(crate) fn into_parts(self) -> impl Iterator<Item = (ShardId, Vec<P>)> {
         self.parts.into_iter()
     }
 }
 
 /// Returns a partition's id and its leader (−1 without one); `None` if the partition is unknown.
-pub fn leader_of(
+pub(crate) fn leader_of(
     image: &MetadataImage,
     topic: &str,
     partition: i32,
@@ -68,7 +68,7 @@ pub fn leader_of(
 }
 
 /// Returns a partition's id if this node leads it, and otherwise the error for the client.
-pub fn led_here(
+pub(crate) fn led_here(
     image: &MetadataImage,
     config: &BrokerConfig,
     topic: &str,
@@ -85,7 +85,7 @@ pub fn led_here(
 
 /// Returns a partition's id if this node has a replica of it. Otherwise fails with
 /// `UnknownTopicOrPartition` or `NotLeaderOrFollower`.
-pub fn held_here(
+pub(crate) fn held_here(
     image: &MetadataImage,
     config: &BrokerConfig,
     topic: &str,
@@ -117,7 +117,7 @@ fn replica_of(
 }
 
 /// Looks up a partition by topic id, and fails unless this node has a replica of it.
-pub fn held_here_by_id(
+pub(crate) fn held_here_by_id(
     image: &MetadataImage,
     config: &BrokerConfig,
     topic_id: Uuid,
@@ -130,7 +130,7 @@ pub fn held_here_by_id(
 }
 
 /// Looks up a partition by topic id, and fails unless this node leads it.
-pub fn led_here_by_id(
+pub(crate) fn led_here_by_id(
     image: &MetadataImage,
     config: &BrokerConfig,
     topic_id: Uuid,

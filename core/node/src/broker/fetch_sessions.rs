@@ -33,7 +33,7 @@ const FINAL_EPOCH: i32 = -1;
 
 /// One partition of a Fetch request, with its offset and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestedPartition {
+pub(crate) struct RequestedPartition {
     /// The topic's name (up to version 12).
     pub topic: Str,
     /// The topic's id (from version 13).
@@ -54,7 +54,7 @@ pub struct RequestedPartition {
 
 /// The fetch session that a request resolved to: its id, and whether the response is incremental.
 #[derive(Clone, Copy, Debug)]
-pub struct Resolved {
+pub(crate) struct Resolved {
     /// The session id for the response; 0 without a session.
     pub session_id: i32,
     /// Whether unchanged partitions are left out of the response.
@@ -87,7 +87,7 @@ struct CachedPartition {
 /// The state of a fetch session from before a response was built. It is restored if that response
 /// is never sent.
 #[derive(Clone, Debug)]
-pub struct Unanswered {
+pub(crate) struct Unanswered {
     resolved: Resolved,
     before: Vec<(usize, CachedPartition)>,
 }
@@ -96,7 +96,7 @@ pub struct Unanswered {
 /// own those partitions notify the connection of changes. It applies only to the session and the
 /// consumer or follower for which it was made.
 #[derive(Clone, Debug)]
-pub struct Watching {
+pub(crate) struct Watching {
     pub session_id: i32,
     pub reader: Reader,
     /// The request that last renewed the watches. Reports for earlier requests are stale.
@@ -106,18 +106,18 @@ pub struct Watching {
 
 /// The incremental fetch sessions (KIP-227) of one connection.
 #[derive(Clone, Debug)]
-pub struct FetchSessions {
+pub(crate) struct FetchSessions {
     sessions: BTreeMap<i32, Session>,
     watching: Option<Watching>,
     /// The shards at which the connection may have watches.
-    pub watched_shards: SmallSet<ShardId>,
+    pub(crate) watched_shards: SmallSet<ShardId>,
     slots_max: usize,
     rng: Rng,
 }
 
 impl FetchSessions {
     /// Creates an empty cache for `slots_max` sessions, capped at `SESSIONS_MAX`.
-    pub fn new(slots_max: i32, rng: Rng) -> Self {
+    pub(crate) fn new(slots_max: i32, rng: Rng) -> Self {
         let slots_max = usize::try_from(slots_max).unwrap_or(0).min(SESSIONS_MAX);
         Self {
             sessions: BTreeMap::new(),
@@ -130,7 +130,7 @@ impl FetchSessions {
 
     /// Opens, updates or closes the fetch session that a Fetch request names. Returns the session
     /// id for the response, and whether the fetch is incremental.
-    pub fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         now: Instant,
         request: &FetchRequest,
@@ -198,7 +198,12 @@ impl FetchSessions {
     /// changed. An incremental Fetch keeps a watch that is still valid; otherwise `next` replaces
     /// it. Returns true if replaced: the caller must then cancel the old watch, and the Fetch reads
     /// all the session's partitions.
-    pub fn renew_watches(&mut self, now: Instant, resolved: Resolved, next: Watching) -> bool {
+    pub(crate) fn renew_watches(
+        &mut self,
+        now: Instant,
+        resolved: Resolved,
+        next: Watching,
+    ) -> bool {
         let is_valid = |last: &Watching| {
             last.session_id == next.session_id
                 && last.reader == next.reader
@@ -216,7 +221,7 @@ impl FetchSessions {
 
     /// Forces this connection's next Fetch to check every partition's permissions and leader again.
     /// Normally a fetch session skips an idle partition until a watch on it reports a change.
-    pub fn expire_watches(&mut self) {
+    pub(crate) fn expire_watches(&mut self) {
         if let Some(watching) = &mut self.watching {
             watching.until = Instant(0);
         }
@@ -224,7 +229,7 @@ impl FetchSessions {
 
     /// Tells whether the connection must renew its request that shards notify it of changes to its
     /// fetched partitions. Also true if it has made no such request.
-    pub fn have_watches_expired(&self, now: Instant) -> bool {
+    pub(crate) fn have_watches_expired(&self, now: Instant) -> bool {
         self.watching
             .as_ref()
             .is_none_or(|watching| watching.until <= now)
@@ -232,7 +237,7 @@ impl FetchSessions {
 
     /// Returns the partitions that a Fetch must read, in order, each with its position in the fetch
     /// session or request. A session leaves out partitions that are known to have nothing new.
-    pub fn active(
+    pub(crate) fn active(
         &self,
         resolved: Resolved,
         request: &FetchRequest,
@@ -253,7 +258,7 @@ impl FetchSessions {
 
     /// Tells whether the fetch session has idle partitions. These had nothing to read, so later
     /// fetches skip them.
-    pub fn has_idle(&self, resolved: Resolved) -> bool {
+    pub(crate) fn has_idle(&self, resolved: Resolved) -> bool {
         self.sessions
             .get(&resolved.session_id)
             .is_some_and(|session| session.active.len() < session.partitions.len())
@@ -261,7 +266,7 @@ impl FetchSessions {
 
     /// Returns the fetch parameters, such as the fetch offset, of the partition at `index` in the
     /// fetch session that `resolved` identifies.
-    pub fn wanted(&self, resolved: Resolved, index: usize) -> Option<&RequestedPartition> {
+    pub(crate) fn wanted(&self, resolved: Resolved, index: usize) -> Option<&RequestedPartition> {
         let session = self.sessions.get(&resolved.session_id)?;
         Some(&session.partitions.get(&index)?.wanted)
     }
@@ -269,7 +274,7 @@ impl FetchSessions {
     /// Marks the fetch session's partition at `index` as idle, so that later fetches skip it. It
     /// becomes active again when its shard reports a change, or when the client updates that
     /// partition in a request.
-    pub fn set_idle(&mut self, resolved: Resolved, index: usize) {
+    pub(crate) fn set_idle(&mut self, resolved: Resolved, index: usize) {
         if let Some(session) = self.sessions.get_mut(&resolved.session_id) {
             session.active.remove(&index);
         }
@@ -278,7 +283,7 @@ impl FetchSessions {
     /// Marks the fetch session's partitions at `indexes` to be read again, after a shard has
     /// reported that they changed. `request` is the id of the request that asked the shard to watch
     /// them. Returns false, ignoring the report, if that watch has since ended.
-    pub fn reported(&mut self, request: u64, indexes: impl Iterator<Item = usize>) -> bool {
+    pub(crate) fn reported(&mut self, request: u64, indexes: impl Iterator<Item = usize>) -> bool {
         let Some(watching) = &self.watching else {
             return false;
         };
@@ -296,7 +301,7 @@ impl FetchSessions {
 
     /// Saves the fetch session's state for the partitions at `indexes`. The copy lets the session
     /// be rolled back if the response is withheld, as when it is throttled.
-    pub fn unanswered(
+    pub(crate) fn unanswered(
         &self,
         resolved: Resolved,
         indexes: impl Iterator<Item = usize>,
@@ -313,7 +318,7 @@ impl FetchSessions {
     /// Restores a fetch session after a response was built for it but will not be sent. Returns the
     /// session id to use in the replacement response. A session that a full fetch has just created
     /// is removed instead, which gives `INVALID_SESSION_ID`.
-    pub fn take_back(&mut self, Unanswered { resolved, before }: Unanswered) -> i32 {
+    pub(crate) fn take_back(&mut self, Unanswered { resolved, before }: Unanswered) -> i32 {
         if !resolved.incremental {
             self.sessions.remove(&resolved.session_id);
             return INVALID_SESSION_ID;
@@ -331,7 +336,7 @@ impl FetchSessions {
     /// Remembers the offsets, such as the high watermark, last reported for a fetch session's
     /// partition at `index`. Returns true if the response must include the partition: its offsets
     /// have changed, or it is in no session.
-    pub fn update_bounds(
+    pub(crate) fn update_bounds(
         &mut self,
         resolved: Resolved,
         index: usize,
@@ -346,7 +351,7 @@ impl FetchSessions {
 
     /// Moves a partition that has just returned records to the back of its fetch session, so that
     /// it cannot starve the other partitions.
-    pub fn rotate(&mut self, resolved: Resolved, index: usize) {
+    pub(crate) fn rotate(&mut self, resolved: Resolved, index: usize) {
         if let Some(session) = self.sessions.get_mut(&resolved.session_id)
             && let Some(cached) = session.partitions.remove(&index)
         {
@@ -408,7 +413,7 @@ impl FetchSessions {
 
 impl Resolved {
     /// Tells whether the Fetch request belongs to a fetch session.
-    pub fn has_session(self) -> bool {
+    pub(crate) fn has_session(self) -> bool {
         self.session_id != INVALID_SESSION_ID
     }
 }

@@ -17,8 +17,8 @@ mod tests;
 use std::any::Any;
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use bytes::Bytes;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
 use ottla_protocol::{ApiKey, Encoder, ErrorCode, Struct, Value};
 
@@ -34,7 +34,7 @@ use crate::request::RequestContext;
 
 /// Authorizes a request and passes its permitted parts to the handler. `sender` is the node that
 /// forwarded it, if it came in an envelope.
-pub fn handle<S: LogStore>(
+pub(crate) fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     sender: Option<&RequestContext>,
     request: &mut Request,
@@ -114,7 +114,7 @@ pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) ->
 
 impl<S: LogStore> Env<'_, '_, S> {
     /// Returns the view of the ACLs that checks this client's permissions.
-    pub fn access<'a>(&'a self, context: &'a RequestContext) -> Access<'a> {
+    pub(crate) fn access<'a>(&'a self, context: &'a RequestContext) -> Access<'a> {
         Access {
             config: self.config,
             image: self.image(),
@@ -297,12 +297,12 @@ impl<R: Struct + 'static> RuleContext<'_, R> {
 /// A callback that edits a response according to the client's permissions before it is sent, for
 /// example by adding errors for denied topics.
 #[derive(Clone)]
-pub struct Amendment(Arc<dyn Fn(&RequestContext, &mut dyn Any) -> bool + Send + Sync>);
+pub(crate) struct Amendment(Arc<dyn Fn(&RequestContext, &mut dyn Any) -> bool + Send + Sync>);
 
 impl Amendment {
     /// Returns a copy of the response adjusted for the client's permissions, for example with
     /// errors added for denied topics. Returns `None` if the response must not be sent.
-    pub fn apply<M: Any + Clone>(&self, context: &RequestContext, answer: &M) -> Option<M> {
+    pub(crate) fn apply<M: Any + Clone>(&self, context: &RequestContext, answer: &M) -> Option<M> {
         let mut answer = answer.clone();
         (self.0)(context, &mut answer).then_some(answer)
     }

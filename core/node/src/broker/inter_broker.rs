@@ -80,17 +80,17 @@ trait AnyCallQueues {
 #[derive(Clone, Debug, Default)]
 pub(super) struct InterBrokerSender {
     pub markers: CallQueues<MarkerCall>,
-    pub additions: CallQueues<AddPartitionsCall>,
-    pub initializations: CallQueues<StateCall<InitializeShareGroupStateRequest>>,
+    pub(crate) additions: CallQueues<AddPartitionsCall>,
+    pub(crate) initializations: CallQueues<StateCall<InitializeShareGroupStateRequest>>,
     pub reads: CallQueues<StateCall<ReadShareGroupStateRequest>>,
     pub writes: CallQueues<StateCall<WriteShareGroupStateRequest>>,
     pub deletions: CallQueues<StateCall<DeleteShareGroupStateRequest>>,
     pub summaries: CallQueues<StateCall<ReadShareGroupStateSummaryRequest>>,
     pub ends: CallQueues<HighWatermarkCall>,
     pub produces: CallQueues<ProduceCall>,
-    pub metadata_offsets: CallQueues<ListOffsetsPart>,
-    pub metadata_reads: CallQueues<WatchPart>,
-    pub peer_fetches: CallQueues<PeerFetch>,
+    pub(crate) metadata_offsets: CallQueues<ListOffsetsPart>,
+    pub(crate) metadata_reads: CallQueues<WatchPart>,
+    pub(crate) peer_fetches: CallQueues<PeerFetch>,
 }
 
 impl InterBrokerSender {
@@ -116,14 +116,14 @@ impl InterBrokerSender {
 
     /// Tells whether all queues of requests to other brokers are empty.
     #[inline]
-    pub fn is_idle(&mut self) -> bool {
+    pub(crate) fn is_idle(&mut self) -> bool {
         self.all_queues().iter().all(|calls| calls.is_empty())
     }
 
     /// Batches the queued calls into requests, and sends them. Each broker has at most one request
     /// of each kind in flight.
     #[inline]
-    pub fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
+    pub(crate) fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
         if self.is_idle() {
             return;
         }
@@ -134,7 +134,11 @@ impl InterBrokerSender {
 
     /// Fails the pending calls to `target`, a fenced broker, so that their callers retry with the
     /// next leader. Otherwise a hung broker could keep a transaction open for `request.timeout.ms`.
-    pub fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)> {
+    pub(crate) fn give_up(
+        &mut self,
+        target: &Target,
+        network: &mut Network,
+    ) -> Vec<(Token, Answer)> {
         self.all_queues()
             .into_iter()
             .flat_map(|calls| calls.give_up(target, network))
@@ -144,7 +148,7 @@ impl InterBrokerSender {
     /// Handles another broker's reply to a request that batched several calls. Returns each call's
     /// result with its caller's token, or `None` if the request was not this sender's.
     #[inline]
-    pub fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
+    pub(crate) fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
         if self.is_idle() {
             return None;
         }
@@ -157,7 +161,7 @@ impl InterBrokerSender {
 impl<C> CallQueues<C> {
     /// Queues `call` for the next request to the broker `target`. `token` identifies the caller
     /// that gets the result.
-    pub fn add(&mut self, target: Target, token: Token, call: C) {
+    pub(crate) fn add(&mut self, target: Target, token: Token, call: C) {
         let line = self.0.or_insert_with(target, || Line {
             queued: VecDeque::new(),
             sent: None,

@@ -30,8 +30,8 @@ pub fn coordinator(
 
 /// Returns the definition with which an internal topic is created on first use; `None` for any
 /// other name.
-pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
-    let (num_partitions, replication_factor, configs) = match name {
+pub(crate) fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
+    let (num_partitions, replication_factor, mut configs) = match name {
         OFFSETS_TOPIC => (
             broker.offsets_topic_num_partitions,
             broker.offsets_topic_replication_factor,
@@ -83,6 +83,16 @@ pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
         }
         _ => return None,
     };
+
+    // The minimum of 1 that a lone node has by default must not outlast its being alone.
+    let key = match name {
+        TRANSACTION_TOPIC => "transaction.state.log.min.isr",
+        SHARE_STATE_TOPIC => "share.coordinator.state.topic.min.isr",
+        _ => "rlmm.config.remote.log.metadata.topic.min.isr",
+    };
+    if broker.settings.is_default(key) {
+        configs.retain(|one| *one != config("min.insync.replicas", 1));
+    }
 
     Some(CreatableTopic {
         name: name.into(),

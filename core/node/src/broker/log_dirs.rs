@@ -45,7 +45,8 @@ pub(super) use self::strays::Stray;
 use crate::config::ShardMap;
 use crate::machine::{Cx, Effect, Machine, SyncOutcome};
 use crate::metadata::Published;
-pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
+pub use crate::partition::log_dir::refused;
+pub(crate) use crate::partition::log_dir::{LogDirState, PartitionOffsets};
 
 /// An input of [`LogDirs`], the state machine that tracks the log directories' health and writes
 /// their checkpoint files.
@@ -106,6 +107,8 @@ pub struct Checkpoints {
     ids: Vec<Option<Uuid>>,
     absent: MissingReplicas,
     pub(super) strays: Vec<Stray>,
+    /// Whether the start has found signs that synced records are missing.
+    pub(super) has_doubts: bool,
 }
 
 /// A log directory's id, and whether the broker's last shutdown was clean, as found at startup.
@@ -198,7 +201,7 @@ impl<S: LogStore> LogDirs<S> {
     }
 
     /// Returns the ids of the log directories that are online.
-    pub fn online(&self) -> impl Iterator<Item = Uuid> {
+    pub(crate) fn online(&self) -> impl Iterator<Item = Uuid> {
         self.directories
             .iter()
             .filter(|directory| directory.is_online())

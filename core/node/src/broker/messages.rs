@@ -206,8 +206,11 @@ pub enum ShardEvent {
     Measure,
     /// The order to sync all logs and stop.
     Stop,
-    /// The result of a sync that this shard requested.
-    Synced { token: u64, outcome: SyncOutcome },
+    /// The result of syncs that this shard requested. The journal completes many at once.
+    Synced {
+        tokens: Vec<u64>,
+        outcome: SyncOutcome,
+    },
     /// A deadline passed.
     Tick,
 }

@@ -45,7 +45,7 @@ pub use crate::{authorizer, loggers};
 const SHARDS_DEFAULT: u16 = 8;
 
 /// Returns the node's number of shards: `ottla.shards`, or the default.
-pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
+pub(crate) fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
     shard_count_on(usize::MAX, config)
 }
 

@@ -9,14 +9,14 @@ mod stalls;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{ConnectionId, LogDirId, ShardId, TopicPartition};
-use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_log::{LogStore, reserve};
+use ottla_planted::Mutation;
 
 use self::stalls::StalledShard;
 use super::journal::Journal;
@@ -93,6 +93,7 @@ impl<S: LogStore> Node<S> {
             Arc::make_mut(&mut config).metadata_log_dir = metadata_log_dir;
         }
 
+        let has_doubts = lacks_replicas || !doubts.is_empty();
         for (path, reason) in doubts {
             cx.traces
                 .fault(TraceEvent::RecordsMayBeMissing { path, reason });
@@ -120,6 +121,7 @@ impl<S: LogStore> Node<S> {
 
         let (mut log_dirs, mut checkpoints) =
             LogDirs::open(cx, &config).map_err(|error| error.to_string())?;
+        checkpoints.has_doubts |= has_doubts;
         if config.log_dirs.len() > 1 {
             Arc::make_mut(&mut config).shard_map = checkpoints.map_shards(&config);
         }

@@ -92,12 +92,12 @@ pub(super) struct OpenContext<'a> {
     /// Whether other brokers have replicas of the partition.
     pub has_others: bool,
     /// Whether the controller may elect this replica as it is.
-    pub is_electable: bool,
+    pub(crate) is_electable: bool,
 }
 
 impl<S: LogStore> OpeningPartitions<S> {
     /// Creates an empty tracker of the partitions whose logs are being opened.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             stages: BTreeMap::new(),
             urgent: VecDeque::new(),
@@ -108,33 +108,33 @@ impl<S: LogStore> OpeningPartitions<S> {
     }
 
     /// Tells whether no partition waits to be opened.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.stages.is_empty()
     }
 
     /// Tells whether a partition waits to be opened.
-    pub fn contains(&self, id: TopicIdPartition) -> bool {
+    pub(crate) fn contains(&self, id: TopicIdPartition) -> bool {
         self.stages.contains_key(&id)
     }
 
     /// Tells whether opening a partition has failed.
-    pub fn has_failed(&self, id: TopicIdPartition) -> bool {
+    pub(crate) fn has_failed(&self, id: TopicIdPartition) -> bool {
         self.failed.contains(&id)
     }
 
     /// Returns the partitions that wait to be opened.
-    pub fn ids(&self) -> impl Iterator<Item = TopicIdPartition> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = TopicIdPartition> {
         self.stages.keys().copied()
     }
 
     /// Returns the lowest id among the partitions that wait to be opened.
-    pub fn first(&self) -> Option<TopicIdPartition> {
+    pub(crate) fn first(&self) -> Option<TopicIdPartition> {
         self.stages.keys().next().copied()
     }
 
     /// Returns the partitions in `range` whose logs are still waiting to be opened, or have failed
     /// to open.
-    pub fn of_topic(
+    pub(crate) fn of_topic(
         &self,
         range: RangeInclusive<TopicIdPartition>,
     ) -> impl Iterator<Item = TopicIdPartition> {
@@ -144,7 +144,7 @@ impl<S: LogStore> OpeningPartitions<S> {
 
     /// Lists the partitions whose logs are not open. The flag is true if opening has not begun, so
     /// that the files are as the broker's last run left them.
-    pub fn unopened(&self) -> impl Iterator<Item = (TopicIdPartition, bool)> {
+    pub(crate) fn unopened(&self) -> impl Iterator<Item = (TopicIdPartition, bool)> {
         let is_untouched = |stage: &Stage<S>| matches!(stage, Stage::Waiting | Stage::Urgent);
         let waiting = self
             .stages
@@ -155,14 +155,14 @@ impl<S: LogStore> OpeningPartitions<S> {
 
     /// Queues the partitions that failed to open for another attempt, since their log directory may
     /// have free space now.
-    pub fn retry(&mut self) {
+    pub(crate) fn retry(&mut self) {
         for id in std::mem::take(&mut self.failed) {
             self.add(id);
         }
     }
 
     /// Queues a partition to be opened.
-    pub fn add(&mut self, id: TopicIdPartition) {
+    pub(crate) fn add(&mut self, id: TopicIdPartition) {
         if self.stages.insert(id, Stage::Waiting).is_none() {
             self.queue.push_back(id);
         }
@@ -170,7 +170,7 @@ impl<S: LogStore> OpeningPartitions<S> {
 
     /// Moves a partition ahead in the queue of logs to open, because a client has asked for it.
     /// Returns false if it is not waiting to be opened.
-    pub fn urge(&mut self, id: TopicIdPartition) -> bool {
+    pub(crate) fn urge(&mut self, id: TopicIdPartition) -> bool {
         let Some(stage) = self.stages.get_mut(&id) else {
             return false;
         };
@@ -183,18 +183,18 @@ impl<S: LogStore> OpeningPartitions<S> {
 
     /// Stops tracking the opening of a deleted partition's log. Returns whether the log was still
     /// being opened or had failed to open.
-    pub fn remove(&mut self, id: TopicIdPartition) -> bool {
+    pub(crate) fn remove(&mut self, id: TopicIdPartition) -> bool {
         self.failed.remove(&id) || self.stages.remove(&id).is_some()
     }
 
     /// Tells whether any partition is queued to start or continue opening its log.
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.urgent.is_empty() || !self.queue.is_empty()
     }
 
     /// Returns the next partition whose log is to be opened or recovered further, urgent ones
     /// first.
-    pub fn next(&mut self) -> Option<TopicIdPartition> {
+    pub(crate) fn next(&mut self) -> Option<TopicIdPartition> {
         loop {
             let id = *self.urgent.front().or(self.queue.front())?;
             match self.stages.get(&id) {
@@ -212,7 +212,7 @@ impl<S: LogStore> OpeningPartitions<S> {
     }
 
     /// Takes one step of opening a partition, and subtracts the bytes read from `budget`.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         cx: &mut Cx<'_, S>,
         id: TopicIdPartition,
@@ -247,7 +247,7 @@ impl<S: LogStore> OpeningPartitions<S> {
             }
         };
 
-        match partition.to_sync(cx) {
+        match partition.plan_sync(cx) {
             Some((targets, reached)) => {
                 let recovered = self.recovered.or_default(partition.log_dir());
                 recovered.waiting.push((targets, id, reached));
@@ -261,7 +261,7 @@ impl<S: LogStore> OpeningPartitions<S> {
     /// Returns the disk syncs to start now, so that recovered partitions become durable and can be
     /// served. A log directory with a sync in progress is skipped. `paths` holds each log
     /// directory's path.
-    pub fn take_syncs(&mut self, paths: &[String]) -> Vec<(LogDirId, Vec<SyncTarget<S>>)> {
+    pub(crate) fn take_syncs(&mut self, paths: &[String]) -> Vec<(LogDirId, Vec<SyncTarget<S>>)> {
         let mut syncs = Vec::new();
         for (log_dir, recovered) in &mut self.recovered {
             if recovered.waiting.is_empty() || !recovered.syncing.is_empty() {
@@ -293,7 +293,7 @@ impl<S: LogStore> OpeningPartitions<S> {
     /// Returns the recovered partitions that can be served now that `log_dir` has finished the sync
     /// from [`OpeningPartitions::take_syncs`]. Each comes with its durable offset and its log's
     /// generation, which changes at each truncation.
-    pub fn synced(&mut self, log_dir: LogDirId) -> Vec<(Box<Partition<S>>, (i64, u32))> {
+    pub(crate) fn synced(&mut self, log_dir: LogDirId) -> Vec<(Box<Partition<S>>, (i64, u32))> {
         let Some(recovered) = self.recovered.get_mut(&log_dir) else {
             return Vec::new();
         };
@@ -307,7 +307,7 @@ impl<S: LogStore> OpeningPartitions<S> {
     /// Removes and returns a partition whose last step of opening, a disk sync, is done. The caller
     /// must know that the sync has finished. Returns `None` if the partition was not waiting for a
     /// sync.
-    pub fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
+    pub(crate) fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
         match self.stages.remove(&id)? {
             Stage::Syncing(partition) => Some(partition),
             other => {

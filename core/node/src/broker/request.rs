@@ -21,7 +21,7 @@ const USUAL_RESPONSE_BYTES: usize = 256;
 
 /// A request's header and client context, as every handler gets them.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub(crate) struct Request {
     /// Number of the request on its connection.
     pub id: u64,
     pub api: ApiKey,
@@ -30,13 +30,13 @@ pub struct Request {
     pub correlation_id: i32,
     pub context: RequestContext,
     /// The changes that the ACLs make to the response, if any.
-    pub amendment: Option<Amendment>,
+    pub(crate) amendment: Option<Amendment>,
 }
 
 /// The outcome of parsing a Kafka request's header: a request to serve, a request to answer with an
 /// error, or a reason to close the connection.
 #[derive(Debug)]
-pub enum Parsed {
+pub(crate) enum Parsed {
     /// A request of a supported version, and its undecoded body.
     Request(Request, Bytes),
     /// ApiVersions of an unsupported version, which gets an error response of version 0 (KIP-511).
@@ -49,7 +49,7 @@ pub enum Parsed {
 
 /// Parses a request frame's header, and checks its API and version against `apis`. Returns the
 /// request with its undecoded body, or the reason why it is refused.
-pub fn parse(
+pub(crate) fn parse(
     frame: Bytes,
     id: u64,
     context: &RequestContext,
@@ -139,19 +139,19 @@ fn parse_envelope(mut outer: Request, body: Bytes, apis: &'static [Supported]) -
 
 impl Request {
     /// Returns the error message which says that this version of the request is not enabled.
-    pub fn refusal(&self) -> String {
+    pub(crate) fn refusal(&self) -> String {
         format!("{} v{} is not enabled here", self.api, self.version)
     }
 
     /// Builds the error response to an Envelope request, in which another node has forwarded a
     /// client's request. The forwarded request is not handled.
-    pub fn refuse_envelope<L>(&self, error: ErrorCode) -> Frame<L> {
+    pub(crate) fn refuse_envelope<L>(&self, error: ErrorCode) -> Frame<L> {
         self.close_envelope(Err(error))
     }
 
     /// Builds the Envelope response to a request that a broker has forwarded. `inner` is the
     /// encoded response for the client, or an error.
-    pub fn close_envelope<L>(&self, inner: Result<Bytes, ErrorCode>) -> Frame<L> {
+    pub(crate) fn close_envelope<L>(&self, inner: Result<Bytes, ErrorCode>) -> Frame<L> {
         let correlation_id = self.context.envelope.unwrap_or(self.correlation_id);
         match envelope::close(correlation_id, inner) {
             Some(output) => frame(output, []),
@@ -165,7 +165,7 @@ impl Request {
     /// Decodes the request's body. Rejects a request that would be too costly to handle: one with
     /// too many array elements, or with very long names that each have many elements. On an error,
     /// the caller should close the connection.
-    pub fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
+    pub(crate) fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
         let refusal = |error: &dyn Display| format!("{} v{}: {error}", self.api, self.version);
         let bytes = body.len();
         let mut input = Decoder::new(body).with_elements_max(ELEMENTS_MAX);
@@ -178,7 +178,7 @@ impl Request {
     /// [`ottla_protocol::Records::Slice`], in order. If the ACLs forbid the response or the
     /// request's version cannot encode it, returns an empty frame instead of panicking. Sending
     /// that frame closes the connection.
-    pub fn respond<M: ResponseMessage, L>(
+    pub(crate) fn respond<M: ResponseMessage, L>(
         &self,
         response: &M,
         slices: impl IntoIterator<Item = L>,

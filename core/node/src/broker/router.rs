@@ -74,8 +74,11 @@ pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> 
     let token = completion.token;
     match completion.waiter {
         Waiter::Controller => Message::Controller(ControllerEvent::Synced { token, outcome }),
-        Waiter::Shard(id) => Message::Shard(id, ShardEvent::Synced { token, outcome }),
-        Waiter::Journal(log_dir) => Message::Journal(log_dir, JournalEvent::Committed(outcome)),
+        Waiter::Shard(id) => {
+            let tokens = vec![token];
+            Message::Shard(id, ShardEvent::Synced { tokens, outcome })
+        }
+        Waiter::Journal(log_dir) => Message::Journal(log_dir, JournalEvent::Synced(token, outcome)),
         Waiter::JournalUpkeep(log_dir) => {
             Message::Journal(log_dir, JournalEvent::UpkeepSynced(outcome))
         }

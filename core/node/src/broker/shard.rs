@@ -1,9 +1,11 @@
 //! A shard: owner of a part of the node's partitions, and of the coordinators on them.
 
 mod cold_reads;
+mod comparing;
 mod directories;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod folders;
 mod health;
 mod internal_requests;
 mod journaling;
@@ -26,25 +28,28 @@ mod watching;
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, ShardId, TopicIdPartition, TopicPartition};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::{LogStore, spare_foreign_files};
 use ottla_protocol::Str;
 
 use self::cold_reads::ColdReads;
+use self::comparing::Comparisons;
+use self::folders::DirectoryTimes;
 use self::internal_requests::InternalRequests;
 use self::moving::Moves;
 pub use self::producing::SHARED_BYTES_MAX;
 use self::replicas::ReplicationState;
 use self::shares::Shares;
-pub use self::shares::{SessionStep, ShareMember, ShareRequest};
+pub(crate) use self::shares::{SessionStep, ShareMember, ShareRequest};
 use self::tiering::Tiering;
+pub(crate) use self::verification::TransactionalWrite;
 use self::verification::Verifications;
-pub use self::verification::{Content, Dialect, TransactionalWrite};
+pub use self::verification::{Content, Dialect};
 use super::acknowledgements::Acknowledgements;
 use super::cleaner::Cleaner;
 use super::coordinators::{
@@ -122,6 +127,8 @@ pub struct Shard<S: LogStore> {
     cold_reads: ColdReads,
     acknowledgements: Acknowledgements<S>,
     replicas: ReplicationState,
+    comparisons: Comparisons,
+    directory_times: DirectoryTimes,
     throttles: Throttles,
     pacing: Pacing,
     /// Partitions that could not be created, each with the directory that failed. They get
@@ -140,7 +147,7 @@ pub struct Shard<S: LogStore> {
     doomed: Vec<(Instant, LogDirId, String)>,
     strays: Vec<Stray>,
     /// Syncs under way.
-    syncs: SmallMap<u64, SyncPurpose>,
+    syncs: BTreeMap<u64, SyncPurpose>,
     next_sync: u64,
     journal_requests: SmallMap<LogDirId, Vec<JournalRequest<S>>>,
     periodic: PeriodicTasks,
@@ -230,6 +237,8 @@ impl<S: LogStore> Shard<S> {
             cold_reads: ColdReads::default(),
             acknowledgements: Acknowledgements::default(),
             replicas,
+            comparisons: Comparisons::default(),
+            directory_times: DirectoryTimes::default(),
             throttles: Throttles::default(),
             pacing: Pacing::default(),
             not_created: BTreeMap::new(),
@@ -238,7 +247,7 @@ impl<S: LogStore> Shard<S> {
             occupied: BTreeMap::new(),
             log_dirs: SmallMap::new(),
             doomed: Vec::new(),
-            syncs: SmallMap::new(),
+            syncs: BTreeMap::new(),
             next_sync: 0,
             journal_requests: SmallMap::new(),
             periodic,
@@ -355,6 +364,7 @@ impl<S: LogStore> Shard<S> {
         self.tick_shares(cx);
         self.tick_tiering(cx);
         self.shrink_isrs(cx);
+        self.compare_logs(cx);
         self.sync_idle(cx);
         self.open_queued(cx);
         self.step_due_move(cx);
@@ -476,7 +486,8 @@ impl<S: LogStore> Machine<S> for Shard<S> {
     type Event = ShardEvent;
 
     fn handle(&mut self, cx: &mut Cx<'_, S>, event: ShardEvent) {
-        if self.stopping && !matches!(event, ShardEvent::Synced { .. }) {
+        let is_synced = matches!(event, ShardEvent::Synced { .. });
+        if self.stopping && !is_synced {
             return;
         }
         if let ShardEvent::Resumed { paused_ms } = event {
@@ -486,8 +497,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
         // The shard's clock stands still while its disk is stalled.
         let node_now = cx.now.monotonic;
         cx.now.monotonic = Instant(node_now.0.saturating_sub(self.paused_us));
-        self.cleaner.has_seen_requests |=
-            !matches!(event, ShardEvent::Tick | ShardEvent::Synced { .. });
+        self.cleaner.has_seen_requests |= !is_synced && !matches!(event, ShardEvent::Tick);
 
         match event {
             ShardEvent::Data { token, request } => {
@@ -565,7 +575,11 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             ShardEvent::Stored(response) => self.handle_store_response(cx, *response),
             ShardEvent::Survey => self.trace_current_state(cx),
             ShardEvent::Measure => self.emit_metrics(cx),
-            ShardEvent::Synced { token, outcome } => self.handle_sync_outcome(cx, token, &outcome),
+            ShardEvent::Synced { tokens, outcome } => {
+                for token in tokens {
+                    self.handle_sync_outcome(cx, token, &outcome);
+                }
+            }
             ShardEvent::Stop => self.stop(cx),
             ShardEvent::Tick => self.tick(cx),
         }
@@ -601,6 +615,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             self.acknowledgements.deadline(),
             self.cold_reads.deadline(),
             self.replicas.deadline(),
+            self.comparisons.deadline(),
             self.shares.deadline(),
             self.tiering.deadline(),
             self.cleaner.deadline(),

@@ -18,7 +18,7 @@ const SPARE_PLACES: usize = 16;
 
 /// The partitions of a shard that fetches are waiting on, indexed by connection and by partition.
 #[derive(Clone, Debug, Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     by_connection: BTreeMap<ConnectionId, Watcher>,
     by_partition: BTreeMap<TopicIdPartition, SmallMap<ConnectionId, Place>>,
     /// The partitions that may have changed during the shard's current event.
@@ -27,7 +27,7 @@ pub struct Watches {
 
 /// A Fetch's wait for a partition.
 #[derive(Clone, Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     pub token: Token,
     pub reader: Reader,
     pub part: WatchPart,
@@ -62,7 +62,13 @@ impl Watches {
     /// Registers a Fetch as waiting for new records in a partition, replacing its connection's
     /// earlier entry. `reported` is the available data that the Fetch already knows of.
     #[inline]
-    pub fn set(&mut self, token: Token, reader: &Reader, part: WatchPart, reported: Readable) {
+    pub(crate) fn set(
+        &mut self,
+        token: Token,
+        reader: &Reader,
+        part: WatchPart,
+        reported: Readable,
+    ) {
         let new = || Watcher {
             token,
             reader: reader.clone(),
@@ -98,7 +104,7 @@ impl Watches {
 
     /// Unregisters a connection's Fetch from waiting for new records in partition `id`.
     #[inline]
-    pub fn remove(&mut self, connection: ConnectionId, id: TopicIdPartition) {
+    pub(crate) fn remove(&mut self, connection: ConnectionId, id: TopicIdPartition) {
         if let Some(watcher) = self.by_connection.get_mut(&connection)
             && let Some(places) = self.by_partition.get_mut(&id)
             && let Some(place) = places.get_mut(&connection)
@@ -109,7 +115,7 @@ impl Watches {
     }
 
     /// Ends all watches of a connection, which is likely to set them again.
-    pub fn end_round(&mut self, connection: ConnectionId) {
+    pub(crate) fn end_round(&mut self, connection: ConnectionId) {
         let Some(watcher) = self.by_connection.get_mut(&connection) else {
             return;
         };
@@ -122,7 +128,7 @@ impl Watches {
     }
 
     /// Forgets a connection with all its watches.
-    pub fn remove_connection(&mut self, connection: ConnectionId) {
+    pub(crate) fn remove_connection(&mut self, connection: ConnectionId) {
         let Some(watcher) = self.by_connection.remove(&connection) else {
             return;
         };
@@ -137,41 +143,45 @@ impl Watches {
     }
 
     /// Returns the last request of each connection that has set watches in its current round.
-    pub fn requests(&self) -> Vec<Token> {
+    pub(crate) fn requests(&self) -> Vec<Token> {
         let watchers = self.by_connection.values();
         let active = watchers.filter(|watcher| watcher.set_in_round > 0);
         active.map(|watcher| watcher.token).collect()
     }
 
     /// Returns the number of connections that watch a partition.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         let watchers = self.by_connection.values();
         watchers.filter(|watcher| watcher.watches > 0).count()
     }
 
     /// Notes that a partition has changed, so that the fetches waiting on it are notified later.
     #[inline]
-    pub fn mark_changed(&mut self, id: TopicIdPartition) {
+    pub(crate) fn mark_changed(&mut self, id: TopicIdPartition) {
         if self.changed.last() != Some(&id) && self.by_partition.contains_key(&id) {
             self.changed.push(id);
         }
     }
 
     /// Takes the next changed partition whose waiting fetches have yet to be notified.
-    pub fn pop_changed(&mut self) -> Option<TopicIdPartition> {
+    pub(crate) fn pop_changed(&mut self) -> Option<TopicIdPartition> {
         self.changed.pop()
     }
 
     /// Returns the watch on a partition of the first connection behind `last`, or of the first of
     /// all.
     #[inline]
-    pub fn next_of(&self, id: TopicIdPartition, last: Option<ConnectionId>) -> Option<Watch> {
+    pub(crate) fn next_of(
+        &self,
+        id: TopicIdPartition,
+        last: Option<ConnectionId>,
+    ) -> Option<Watch> {
         let mut places = self.by_partition.get(&id)?.iter_after(last.as_ref());
         places.find_map(|(connection, place)| self.by_connection.get(connection)?.watch_at(place))
     }
 
     /// Lists the watches of a connection.
-    pub fn of_connection(&self, connection: ConnectionId) -> Vec<Watch> {
+    pub(crate) fn of_connection(&self, connection: ConnectionId) -> Vec<Watch> {
         let Some(watcher) = self.by_connection.get(&connection) else {
             return Vec::new();
         };

@@ -20,7 +20,7 @@ pub enum AlterOp {
 impl AlterOp {
     /// Converts an IncrementalAlterConfigs operation code. Returns `None` for an unknown code,
     /// which makes the request invalid.
-    pub const fn from_id(id: i8) -> Option<Self> {
+    pub(crate) const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(AlterOp::Set),
             1 => Some(AlterOp::Delete),

@@ -221,12 +221,12 @@ const ALWAYS: &[(&str, &str)] = &[
 ];
 
 /// The only supported value of `replica.selector.class`.
-pub const RACK_AWARE_REPLICA_SELECTOR: &str =
+pub(crate) const RACK_AWARE_REPLICA_SELECTOR: &str =
     "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 impl BrokerConfig {
     /// Whether consumers are sent to replicas near them (KIP-392).
-    pub fn selects_replicas(&self) -> bool {
+    pub(crate) fn selects_replicas(&self) -> bool {
         self.replica_selector_class.as_deref() == Some(RACK_AWARE_REPLICA_SELECTOR)
     }
 

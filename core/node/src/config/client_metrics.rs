@@ -3,7 +3,7 @@
 use ottla_pattern::JavaPattern;
 
 /// The attributes of a client that a subscription can match on.
-pub const SELECTORS: [&str; 6] = [
+pub(crate) const SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
     "client_software_name",

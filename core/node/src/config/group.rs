@@ -23,7 +23,7 @@ fn resolve_assignor_name(known: &[(&'static str, &str)], given: &str) -> Option<
 
 impl BrokerConfig {
     /// Returns `group.consumer.assignors` by their short names. The first is the default.
-    pub fn consumer_assignors(&self) -> Vec<&'static str> {
+    pub(crate) fn consumer_assignors(&self) -> Vec<&'static str> {
         let given = self.group_list("group.consumer.assignors");
         given
             .iter()
@@ -32,7 +32,7 @@ impl BrokerConfig {
     }
 
     /// Whether `group.coordinator.rebalance.protocols` names `protocol`.
-    pub fn has_rebalance_protocol(&self, protocol: &str) -> bool {
+    pub(crate) fn has_rebalance_protocol(&self, protocol: &str) -> bool {
         self.group_list("group.coordinator.rebalance.protocols")
             .iter()
             .any(|given| given == protocol)
@@ -40,14 +40,14 @@ impl BrokerConfig {
 
     /// Tells whether `group.consumer.migration.policy` lets a group change its rebalance protocol
     /// in `direction`, which is `upgrade` or `downgrade`.
-    pub fn allows_group_migration(&self, direction: &str) -> bool {
+    pub(crate) fn allows_group_migration(&self, direction: &str) -> bool {
         let policy = String::from_value(self.settings.effective("group.consumer.migration.policy"));
         policy.is_some_and(|policy| [direction, "bidirectional"].contains(&&*policy.to_lowercase()))
     }
 
     /// Checks that the configured group assignors are known, and that the heartbeat intervals are
     /// less than the session timeouts. The error names the key to change.
-    pub fn check_groups(&self) -> Result<(), (&'static str, ConfigError)> {
+    pub(crate) fn check_groups(&self) -> Result<(), (&'static str, ConfigError)> {
         for (key, known) in [
             ("group.consumer.assignors", CONSUMER_ASSIGNORS),
             ("group.share.assignors", SHARE_ASSIGNORS),

@@ -28,31 +28,34 @@ mod validate;
 mod value;
 pub mod zookeeper;
 
-pub use alter::{AlterOp, Alteration, alter_configs};
+pub use alter::alter_configs;
+pub(crate) use alter::{AlterOp, Alteration};
 pub use broker::SINGLE_NODE;
 pub use broker::{BrokerConfig, Roles};
+pub(crate) use describe::DescribedSynonym;
 pub use describe::{
-    ConfigSource, DescribedConfig, DescribedSynonym, describe_broker, describe_client_metrics,
+    ConfigSource, DescribedConfig, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_group, describe_topic,
 };
 pub use error::ConfigError;
 pub(crate) use fields::FromValue;
-pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
+pub(crate) use key::ConfigType;
+pub use key::{Bounds, ConfigKey, Importance, Preset, Scope, Status, UpdateMode};
 pub use listener::{Listener, is_loopback, is_wildcard};
 pub use network::NetworkSettings;
 pub(crate) use network::{check_network_value, is_listener_key, is_of_network};
-pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
-pub use ottla_auth::{SecurityProtocol, text};
-pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
+pub use ottla_auth::SecurityProtocol;
+pub use settings::{Notice, Origin, Resolved, Setting, Settings, complaints};
 pub(crate) use settings::{is_security_key, why_dynamic_key_is_ignored};
-pub use shard_map::ShardMap;
+pub(crate) use shard_map::ShardMap;
 pub use sources::{file_settings, override_setting};
-pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};
+pub use synonym::{Conversion, broker_synonyms, group_synonym, topic_synonyms};
 pub use table::{key, keys};
-pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicConfig};
-pub use validate::{
+pub(crate) use topic::TopicConfig;
+pub use topic::{CleanupPolicy, CompressionType, TimestampType};
+pub use validate::validate_topic_config;
+pub(crate) use validate::{
     validate_broker_configs, validate_client_metrics_configs, validate_group_configs,
-    validate_topic_config, validate_topic_configs,
+    validate_topic_configs,
 };
 pub use value::Value;
-pub use value::java_decimal;

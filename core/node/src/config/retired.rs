@@ -8,7 +8,7 @@ pub(super) struct RetiredKey {
     /// The advice shown to the operator.
     pub advice: &'static str,
     /// Whether the value `true` asks for a protection that Ottla lacks, and so prevents the start.
-    pub protects: bool,
+    pub(crate) protects: bool,
 }
 
 const NOTHING: &str = "there is nothing to do";

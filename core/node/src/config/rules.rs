@@ -360,7 +360,7 @@ mod tests {
     fn a_value_that_is_not_text_is_named_and_a_comment_is_not() {
         let korean = |prefix: &[u8]| {
             let file = [b"# \xc7\xd1\xb1\xdb\n", prefix, b"=\xc7\xd1"].concat();
-            start(&super::super::text::of_file(&file))
+            start(&ottla_text::encoding::decode(&file))
         };
         assert!(
             korean(b"broker.rack")

@@ -11,7 +11,9 @@ use super::error::ConfigError;
 use super::key::{ConfigKey, Scope, Status, UpdateMode};
 use super::synonym::broker_synonyms;
 use super::value::Value;
-use super::{retired, table, text};
+use ottla_text::encoding;
+
+use super::{retired, table};
 
 /// The place where a broker setting was given: a file's line, `--override`, an environment variable
 /// or the single-node defaults.
@@ -182,7 +184,7 @@ impl Settings {
                 continue;
             };
 
-            if text::has_stand_ins(&setting.value) {
+            if encoding::is_garbled(&setting.value) {
                 let sentence = format!("the value of {name} is not UTF-8: save the file as UTF-8");
                 let error = ConfigError::Rule(sentence);
                 errors.push(StartError {
@@ -483,7 +485,7 @@ impl fmt::Display for Notice {
                 origin,
                 meant: None,
             } => {
-                write!(f, "{origin}: unknown key {}", text::shown(name))
+                write!(f, "{origin}: unknown key {name}")
             }
             Notice::UnknownKey {
                 name,

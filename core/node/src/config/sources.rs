@@ -1,6 +1,6 @@
 //! The two sources of a node's settings: a file, and `--override`.
 
-use ottla_auth::properties::{Property, parse_properties};
+use ottla_text::properties::{Property, parse_properties};
 
 use super::settings::{Origin, Setting};
 

@@ -12,7 +12,7 @@ pub enum Conversion {
 use Conversion::{HoursToMs, MinutesToMs, Same};
 
 /// A broker key that stands in for a topic key which was not set.
-pub type Synonym = (&'static str, Conversion);
+pub(crate) type Synonym = (&'static str, Conversion);
 
 const TOPIC: &[(&str, &[Synonym])] = &[
     ("cleanup.policy", &[("log.cleanup.policy", Same)]),
@@ -141,7 +141,7 @@ pub fn broker_synonyms(name: &str) -> Vec<&str> {
 
 #[cfg(test)]
 /// Whether a topic takes a default from this broker key.
-pub fn is_topic_synonym(name: &str) -> bool {
+pub(crate) fn is_topic_synonym(name: &str) -> bool {
     TOPIC
         .iter()
         .any(|(_, synonyms)| synonyms.iter().any(|(broker_key, _)| *broker_key == name))

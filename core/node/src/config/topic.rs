@@ -81,7 +81,7 @@ impl TopicConfig {
 
     /// Returns the age at which the active segment rolls, in ms. For a compacted topic
     /// `max.compaction.lag.ms` bounds it.
-    pub fn segment_ms_max(&self) -> i64 {
+    pub(crate) fn segment_ms_max(&self) -> i64 {
         if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)
         } else {

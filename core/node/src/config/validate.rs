@@ -27,7 +27,7 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError>
 
 /// Validates all settings that a topic would have in place of `existing`: names first, then values,
 /// then their consistency with each other and with the broker's.
-pub fn validate_topic_configs(
+pub(crate) fn validate_topic_configs(
     broker: &BrokerConfig,
     existing: &Configs,
     configs: &Configs,
@@ -61,7 +61,10 @@ pub fn validate_topic_configs(
 
 /// Validates a group's complete set of dynamic settings, including the minimum and maximum values
 /// that `broker` allows.
-pub fn validate_group_configs(broker: &BrokerConfig, configs: &Configs) -> Result<(), ConfigError> {
+pub(crate) fn validate_group_configs(
+    broker: &BrokerConfig,
+    configs: &Configs,
+) -> Result<(), ConfigError> {
     check_all(Scope::Group, configs)?;
     let rule = |sentence: String| Err(ConfigError::Rule(sentence));
     let text = |name| configs.get(name).map(|text: &String| text.trim());
@@ -162,7 +165,10 @@ fn numeric_group_setting(broker: &BrokerConfig, configs: &Configs, name: &str) -
 }
 
 /// Validates all settings that a client metrics subscription would have (KIP-714).
-pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<(), ConfigError> {
+pub(crate) fn validate_client_metrics_configs(
+    name: &str,
+    configs: &Configs,
+) -> Result<(), ConfigError> {
     if name.is_empty() {
         return Err(ConfigError::Rule("Subscription name can't be empty".into()));
     }
@@ -186,7 +192,7 @@ pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<
 
 /// Validates a complete set of dynamic broker settings: one broker's if `per_broker`, or else the
 /// cluster-wide defaults. Unknown keys are accepted, as in Kafka, where they may belong to plugins.
-pub fn validate_broker_configs(
+pub(crate) fn validate_broker_configs(
     broker: &BrokerConfig,
     configs: &Configs,
     per_broker: bool,

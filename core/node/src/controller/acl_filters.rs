@@ -33,7 +33,7 @@ enum Field<'a> {
 impl<'a> FilterIndex<'a> {
     /// Indexes the filters of a DeleteAcls request by the fields that they match. Each filter comes
     /// with its position in the request.
-    pub fn new(filters: impl Iterator<Item = (usize, &'a DeleteAclsFilter)>) -> Self {
+    pub(crate) fn new(filters: impl Iterator<Item = (usize, &'a DeleteAclsFilter)>) -> Self {
         let mut index = Self::default();
         for (place, filter) in filters {
             let code = |code| (code != ANY).then_some(Field::Code(code));
@@ -63,7 +63,7 @@ impl<'a> FilterIndex<'a> {
 
     /// Returns the indexes of the request's ACL filters that match `acl`. The list is cut off at
     /// [`MENTIONS_MAX`], which limits how often a response repeats one ACL.
-    pub fn matching(&self, acl: &'a Acl) -> Vec<usize> {
+    pub(crate) fn matching(&self, acl: &'a Acl) -> Vec<usize> {
         let own = [
             Field::Code(acl.resource_type),
             Field::Code(acl.operation),

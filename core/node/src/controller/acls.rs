@@ -29,7 +29,7 @@ const CLUSTER_NAME: &str = "kafka-cluster";
 
 /// Handles CreateAcls. Returns the records that add the valid ACLs which do not exist yet, and the
 /// response.
-pub fn create_acls(
+pub(crate) fn create_acls(
     image: &MetadataImage,
     rng: &mut Rng,
     request: &CreateAclsRequest,
@@ -157,7 +157,7 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
 
 /// Handles DeleteAcls, returning the records that remove the matching ACLs, and the response. To
 /// bound its size, the response lists a deleted ACL under at most two of the filters that match it.
-pub fn delete_acls(
+pub(crate) fn delete_acls(
     image: &MetadataImage,
     request: &DeleteAclsRequest,
 ) -> (Vec<MetadataRecord>, DeleteAclsResponse) {
@@ -203,7 +203,10 @@ pub fn delete_acls(
 }
 
 /// Returns the ACLs that a filter matches, grouped by resource.
-pub fn describe_acls(image: &MetadataImage, asked: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) fn describe_acls(
+    image: &MetadataImage,
+    asked: DescribeAclsRequest,
+) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter {
         resource_type_filter: asked.resource_type_filter,
         resource_name_filter: asked.resource_name_filter,

@@ -1,10 +1,10 @@
 //! A replica becomes the active controller, writes its decisions, and resigns.
 
 use bytes::Bytes;
-use ottla_base::planted::Mutation;
 use ottla_base::time::{Now, Timestamp};
 use ottla_log::LogStore;
-use ottla_log::record::{BatchBuilder, Compressors};
+use ottla_planted::Mutation;
+use ottla_record::{BatchBuilder, Compressors};
 
 use super::mutation_quotas::Asker;
 use super::{

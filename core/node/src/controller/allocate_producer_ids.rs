@@ -9,10 +9,10 @@ use ottla_protocol::records::metadata::ProducerIdsRecord;
 use super::cluster::Cluster;
 
 /// Producer ids in one block.
-pub const PRODUCER_ID_BLOCK: i32 = 1_000;
+pub(crate) const PRODUCER_ID_BLOCK: i32 = 1_000;
 
 /// Gives a broker an exclusive block of producer ids.
-pub fn allocate_producer_ids(
+pub(crate) fn allocate_producer_ids(
     cluster: Cluster<'_>,
     request: &AllocateProducerIdsRequest,
 ) -> (Vec<MetadataRecord>, AllocateProducerIdsResponse) {

@@ -23,7 +23,7 @@ const IP: &str = "ip";
 
 /// Decides which quotas change. A repeated entity is refused, but its first entry still takes
 /// effect, as in Kafka.
-pub fn alter_client_quotas(
+pub(crate) fn alter_client_quotas(
     image: &MetadataImage,
     request: &AlterClientQuotasRequest,
 ) -> (Vec<MetadataRecord>, AlterClientQuotasResponse) {

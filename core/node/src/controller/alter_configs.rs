@@ -18,10 +18,10 @@ use crate::config::{
     self, AlterOp, Alteration, BrokerConfig, ConfigError, Scope, validate_broker_configs,
     validate_client_metrics_configs, validate_group_configs, validate_topic_configs,
 };
+use crate::metadata::following::{Following, MIN_INSYNC_REPLICAS, cluster_minimum_record};
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, goals};
 use crate::remote::{METADATA_SETTINGS, METADATA_TOPIC};
 
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Patterns of client metrics subscriptions that are compiled for one request.
 const PATTERNS_MAX: usize = 100;
 
@@ -200,7 +200,7 @@ fn alter_resource(
     };
     check_elr(image, &resource, resource_type, &alterations)?;
 
-    let changes = config::alter_configs(scope(resource_type), &current, &alterations)
+    let mut changes = config::alter_configs(scope(resource_type), &current, &alterations)
         .map_err(invalid_config)?;
     let mut after = current.clone();
     for (key, value) in &changes {
@@ -262,7 +262,45 @@ fn alter_resource(
         }
         .into()
     };
-    Ok(changes.into_iter().map(record).collect())
+    let choice = note_chosen_minimum(image, &resource, &alterations, replace, &mut changes);
+    Ok(changes.into_iter().map(record).chain(choice).collect())
+}
+
+/// Returns the record that notes who chooses `min.insync.replicas` after these alterations: the
+/// user who sets it, or the controller once a topic's own is removed. A minimum that follows is
+/// not the user's to remove, so its removal is taken out of `changes`.
+fn note_chosen_minimum(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    alterations: &[Alteration],
+    replace: bool,
+    changes: &mut Vec<(String, Option<String>)>,
+) -> Option<MetadataRecord> {
+    let alteration = alterations
+        .iter()
+        .find(|one| one.name == MIN_INSYNC_REPLICAS)?;
+    let is_removal = alteration.op == AlterOp::Delete;
+    let current = image.configs.value(resource, MIN_INSYNC_REPLICAS);
+    // AlterConfigs has to repeat every key to change one.
+    if replace && alteration.value.as_deref() == current.map(|value| &**value) {
+        return None;
+    }
+
+    if *resource == ConfigResource::new(ConfigResourceType::Broker, "") {
+        return cluster_minimum_record(image).filter(|_| !is_removal);
+    }
+    let is_topic = resource.kind == ConfigResourceType::Topic.code();
+    let topic = image.topic(&resource.name).filter(|_| is_topic)?;
+    let following = Following::of(image, topic.id);
+    if following.minimum && is_removal {
+        changes.retain(|(key, _)| key != MIN_INSYNC_REPLICAS);
+    }
+
+    let following = Following {
+        minimum: is_removal,
+        ..following
+    };
+    following.record(image, topic.id)
 }
 
 /// Checks that a dynamic change of listeners or connection limits suits `node`, the receiving

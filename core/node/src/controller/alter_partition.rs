@@ -1,4 +1,7 @@
 //! AlterPartition (KIP-497, KIP-841, KIP-903): a leader changes its ISR.
+//!
+//! Unlike in Apache Kafka, a partition without a leader takes one proposal too: an ISR of one
+//! replica, from a broker that has compared the replicas' logs.
 
 use ottla_base::tree::BTreeSet;
 use ottla_protocol::ErrorCode;
@@ -18,7 +21,7 @@ use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
 /// Accepts or rejects the ISR changes that a leader proposes, and returns the metadata records and
 /// the response. If a change completes a reassignment and so moves the leadership, it takes effect
 /// but is answered with `NEW_LEADER_ELECTED`.
-pub fn alter_partition(
+pub(crate) fn alter_partition(
     cluster: Cluster<'_>,
     request: &AlterPartitionRequest,
 ) -> (Vec<MetadataRecord>, AlterPartitionResponse) {
@@ -77,7 +80,7 @@ pub fn alter_partition(
 /// `records`. Returns the partition's new state, which may be unchanged.
 fn alter(
     cluster: Cluster<'_>,
-    leader: i32,
+    sender: i32,
     topic: &TopicImage,
     asked: &Asked,
     records: &mut Vec<MetadataRecord>,
@@ -87,7 +90,7 @@ fn alter(
         .get(&asked.partition_index)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let isr = isr_with_epochs(asked);
-    check(cluster.image, leader, partition, asked, &isr)?;
+    check(cluster.image, sender, partition, asked, &isr)?;
 
     let rules = cluster.rules(topic);
     let mut change =
@@ -102,7 +105,7 @@ fn alter(
     };
 
     let altered = partition.merge(&record);
-    let has_other_leader = record.leader != NO_LEADER_CHANGE && record.leader != leader;
+    let has_other_leader = record.leader != NO_LEADER_CHANGE && record.leader != sender;
     records.push(record.into());
     if has_other_leader {
         Err(ErrorCode::NewLeaderElected)
@@ -130,7 +133,7 @@ fn isr_with_epochs(asked: &Asked) -> Vec<(i32, i64)> {
 /// members.
 fn check(
     image: &MetadataImage,
-    leader: i32,
+    sender: i32,
     partition: &PartitionRegistration,
     asked: &Asked,
     isr: &[(i32, i64)],
@@ -145,9 +148,16 @@ fn check(
     if asked.leader_epoch < partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
-    if leader != partition.leader {
-        return Err(ErrorCode::InvalidRequest);
-    }
+    let has_compared = image
+        .broker(sender)
+        .is_some_and(|broker| partition.is_compared_by(broker));
+    let leader = match isr {
+        _ if sender == partition.leader => sender,
+        [(proposed, _)] if has_compared && Candidates::new(image).accepts(partition, *proposed) => {
+            *proposed
+        }
+        _ => return Err(ErrorCode::InvalidRequest),
+    };
     if asked.partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }

@@ -22,7 +22,7 @@ const SCRAM_SHA_256: i8 = 1;
 const SCRAM_SHA_512: i8 = 2;
 
 /// Decides which credentials change. A user named more than once in the request is left unchanged.
-pub fn alter_user_scram_credentials(
+pub(crate) fn alter_user_scram_credentials(
     image: &MetadataImage,
     request: &AlterUserScramCredentialsRequest,
 ) -> (Vec<MetadataRecord>, AlterUserScramCredentialsResponse) {

@@ -14,7 +14,7 @@ use super::partition_change::PartitionChange;
 
 /// Handles AssignReplicasToDirs: records which log directory holds each of a broker's replicas.
 /// Replicas in an offline directory leave their ISRs.
-pub fn assign_replicas_to_dirs(
+pub(crate) fn assign_replicas_to_dirs(
     cluster: Cluster<'_>,
     request: &AssignReplicasToDirsRequest,
 ) -> (Vec<MetadataRecord>, AssignReplicasToDirsResponse) {
@@ -77,7 +77,7 @@ pub fn assign_replicas_to_dirs(
         let is_offline = |topic_id, index, _: &_| offline.contains(&(topic_id, index));
         records.extend(leadership::reelect(
             cluster,
-            Event::Goes(broker.id),
+            Event::Go(&[broker.id]),
             is_offline,
         ));
     }

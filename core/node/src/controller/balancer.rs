@@ -1,7 +1,8 @@
 //! The balancer: the active controller moves replicas and voters towards the cluster's [`Goals`].
 //!
 //! It stores no plan. Each step reads the metadata and writes ordinary reassignments, so a new
-//! controller just goes on. Without a goal it has no timer and sends no request.
+//! controller just goes on. Without a goal it only checks after a change whether a topic has to
+//! follow the cluster, and otherwise has no timer and sends no request.
 #![allow(
     clippy::arithmetic_side_effects,
     clippy::indexing_slicing,
@@ -18,13 +19,13 @@ pub(crate) mod voters;
 
 use std::sync::Arc;
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
 use ottla_client::balancer::{MARKED_STORE, Order, Report};
 use ottla_client::health::FRAGILE_QUORUM;
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
 };
@@ -33,7 +34,8 @@ use self::layout::PlannerInput;
 use self::sizes::DiskUsageTracker;
 use super::cluster::Cluster;
 use super::{
-    ApiError, ControllerMessage, ControllerRequest, ControllerResponse, MetadataReplica, leadership,
+    ApiError, ControllerMessage, ControllerRequest, ControllerResponse, MetadataReplica, following,
+    leadership,
 };
 use crate::config::BrokerConfig;
 use crate::effect::{Cx, Effect, LinkOwner};
@@ -70,6 +72,8 @@ pub(super) struct Balancer {
 /// and the status report.
 struct Step {
     records: Vec<MetadataRecord>,
+    /// The changes of topics' minimums, which count on the partitions as they are before `records`.
+    settings: Vec<MetadataRecord>,
     voter_change: Option<QuorumEvent>,
     report: Report,
     partitions: usize,
@@ -80,6 +84,11 @@ impl Balancer {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.due.map(|due| due.max(self.earliest))
     }
+}
+
+/// Returns the pause after a step that has read so many partitions, in ms.
+fn pause_ms(partitions: usize) -> i64 {
+    PAUSE_MS + (partitions / PARTITIONS_PER_MS) as i64
 }
 
 /// Returns the metadata records that one run of the balancer's planner would write, without
@@ -120,11 +129,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
 
         let image = self.log.tip().tip();
-        let voters = self.log.quorum().voters();
-        let goals = Goals::of(image, &self.config);
-        if self.log.leads()
-            && (goals.is_active(image) || goals.removed.iter().any(|id| voters.get(*id).is_some()))
-        {
+        let may_follow = image.cluster.brokers.size() > 1;
+        if self.log.leads() && (may_follow || self.has_balancer_goal()) {
             let since = |id| self.balancer.down_since.get(&id).copied().unwrap_or(now);
             self.balancer.down_since = image
                 .brokers()
@@ -132,7 +138,21 @@ impl<S: LogStore> MetadataReplica<S> {
                 .map(|broker| (broker.id, since(broker.id)))
                 .collect();
             self.balancer.due = Some(now);
-        } else if self.balancer.due.take().is_some() {
+        } else {
+            self.stop_balancer(cx);
+        }
+    }
+
+    /// Tells whether the balancer acts on its own, or has an operator's order to carry out.
+    fn has_balancer_goal(&self) -> bool {
+        let image = self.log.tip().tip();
+        let voters = self.log.quorum().voters();
+        let goals = Goals::of(image, &self.config);
+        goals.is_active(image) || goals.removed.iter().any(|id| voters.get(*id).is_some())
+    }
+
+    fn stop_balancer(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) {
+        if self.balancer.due.take().is_some() {
             self.balancer.down_since = SmallMap::new();
             self.balancer.sizes.forget();
             self.publish_balancer_report(cx, None);
@@ -150,13 +170,24 @@ impl<S: LogStore> MetadataReplica<S> {
             return Ok(());
         }
 
+        let image = self.log.tip().tip();
+        let goals = Goals::of(image, &self.config);
+        if !self.has_balancer_goal() && !following::is_behind(image, &self.config, &goals) {
+            let topics = image.topics.by_id.values();
+            let partitions = topics.map(|topic| topic.partitions.size()).sum();
+            self.balancer.earliest = now.plus_ms(pause_ms(partitions));
+            self.stop_balancer(cx);
+            return Ok(());
+        }
+
         let Step {
             mut records,
+            mut settings,
             voter_change,
             report,
             partitions,
         } = self.plan_balancer_step(cx.now, self.planner_input(cx.now, cx.traces.planted()));
-        self.balancer.earliest = now.plus_ms(PAUSE_MS + (partitions / PARTITIONS_PER_MS) as i64);
+        self.balancer.earliest = now.plus_ms(pause_ms(partitions));
         self.balancer.due = Some(self.balancer.earliest.plus_ms(IDLE_MS));
         self.balancer
             .sizes
@@ -175,7 +206,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
 
         self.publish_balancer_report(cx, Some(report));
-        let effects = self.write_and_respond(cx, records, None)?;
+        settings.append(&mut records);
+        let effects = self.write_and_respond(cx, settings, None)?;
         self.perform_effects(cx, effects.into())?;
         voter_change.map_or(Ok(()), |event| self.drive_quorum(cx, event))
     }
@@ -223,10 +255,9 @@ impl<S: LogStore> MetadataReplica<S> {
                 }
 
                 let Some(order) = Order::of(request) else {
-                    self.balancer.earliest = self
-                        .balancer
-                        .due
-                        .map_or(self.balancer.earliest, |_| now.monotonic.plus_ms(YIELD_MS));
+                    if self.balancer.report.is_some() {
+                        self.balancer.earliest = now.monotonic.plus_ms(YIELD_MS);
+                    }
                     return None;
                 };
 
@@ -255,6 +286,19 @@ impl<S: LogStore> MetadataReplica<S> {
 
     /// Builds the response that carries the report for `ottla status`.
     pub(super) fn status_response(&self, now: Now, planted: Planted) -> ControllerResponse {
+        ControllerResponse::ListPartitionReassignments(ListPartitionReassignmentsResponse {
+            error_message: Some(self.status(now, planted).into()),
+            ..Default::default()
+        })
+    }
+
+    /// Returns the report for `ottla status`, if this node reaches no active controller.
+    pub fn status_without_quorum(&self, now: Now) -> Option<String> {
+        let has_quorum = self.log.leads() || self.reaches_leader();
+        (!has_quorum).then(|| self.status(now, Planted::default()))
+    }
+
+    fn status(&self, now: Now, planted: Planted) -> String {
         let facts = self.planner_input(now, planted);
         let image = facts.cluster.image;
         let mut report =
@@ -268,10 +312,7 @@ impl<S: LogStore> MetadataReplica<S> {
         } else {
             MARKED_STORE
         };
-        ControllerResponse::ListPartitionReassignments(ListPartitionReassignmentsResponse {
-            error_message: Some(format!("{report}{store}{}", report::versions(image)).into()),
-            ..Default::default()
-        })
+        format!("{report}{store}{}", report::versions(image))
     }
 
     /// Publishes the balancer's report if it has changed.
@@ -352,6 +393,7 @@ impl<S: LogStore> MetadataReplica<S> {
 
         Step {
             records: plan.records,
+            settings: plan.settings,
             voter_change: voter_change.ok().flatten(),
             report,
             partitions: plan.partitions,

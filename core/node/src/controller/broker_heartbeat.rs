@@ -23,7 +23,7 @@ enum State {
 }
 
 /// Records a broker's heartbeat, and decides whether it is fenced, unfenced or may shut down.
-pub fn broker_heartbeat(
+pub(crate) fn broker_heartbeat(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,
     now: Instant,
@@ -71,7 +71,7 @@ pub fn broker_heartbeat(
     );
     let mut records = match next {
         next if next == current => Vec::new(),
-        State::Fenced | State::ShutdownNow => leadership::fence(cluster, broker),
+        State::Fenced | State::ShutdownNow => leadership::fence(cluster, &[broker]),
         State::Unfenced => leadership::unfence(cluster, broker, &request.offline_log_dirs),
         State::ControlledShutdown => leadership::begin_controlled_shutdown(cluster, broker),
     };

@@ -1,9 +1,9 @@
 //! BrokerRegistration (KIP-631, KIP-858, KIP-966).
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Listener};
 use ottla_protocol::messages::broker_registration_response::BrokerRegistrationResponse;
@@ -12,15 +12,16 @@ use ottla_protocol::records::metadata::{RegisterBrokerRecord, register_broker_re
 
 use super::cluster::Cluster;
 use super::heartbeats::Heartbeats;
-use super::leadership;
-use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
+use super::leadership::{self, Restart};
+use crate::metadata::BrokerRegistration;
+use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION, WAS_SYNCED};
 use crate::metadata::goals::Goals;
 use crate::metadata::topics::is_reserved_directory;
 
 /// Handles BrokerRegistration, and returns the records to write and the response. A new incarnation
 /// starts fenced, with `next_offset` as its epoch, and is removed from all ISRs. Unless it stopped
 /// cleanly, it is removed from the eligible leader replicas too.
-pub fn broker_registration(
+pub(crate) fn broker_registration(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,
     kraft_version: i16,
@@ -38,14 +39,19 @@ pub fn broker_registration(
 
     let registered = cluster.image.broker(request.broker_id);
     let amended = registered.filter(|broker| broker.incarnation_id == request.incarnation_id);
-    let mut records = Vec::new();
-    if amended.is_none() {
-        // Older request versions lack the previous epoch, so the shutdown counts as unclean.
-        let is_clean = registered
-            .is_some_and(|broker| broker.epoch == request.previous_broker_epoch)
-            || cluster.planted.is(Mutation::StaleCleanShutdownTrusted);
-        records = leadership::replace(cluster, request.broker_id, is_clean);
-    }
+    let restart = restart_of(cluster, registered, request);
+    let (mut records, was_synced) = match amended {
+        Some(broker) => (Vec::new(), broker.was_synced()),
+        None => (
+            leadership::replace(cluster, request.broker_id, restart),
+            restart != Restart::Lossy && registered.is_some_and(BrokerRegistration::syncs),
+        ),
+    };
+    let was_synced = was_synced.then(|| register_broker_record::BrokerFeature {
+        name: WAS_SYNCED.into(),
+        min_supported_version: 0,
+        max_supported_version: 0,
+    });
 
     let broker_epoch = amended.map_or(next_offset, |broker| broker.epoch);
     let at = i64::try_from(records.len())
@@ -68,6 +74,7 @@ pub fn broker_registration(
                 min_supported_version: feature.min_supported_version,
                 max_supported_version: feature.max_supported_version,
             })
+            .chain(was_synced)
             .collect(),
         rack: request.rack.as_ref().map(|rack| rack.detached()),
         fenced: amended.is_none_or(|broker| broker.fenced),
@@ -87,6 +94,23 @@ pub fn broker_registration(
         broker_epoch,
     };
     (records, response)
+}
+
+/// Judges what a broker has kept of its records since its last registration.
+fn restart_of(
+    cluster: Cluster<'_>,
+    last: Option<&BrokerRegistration>,
+    request: &BrokerRegistrationRequest,
+) -> Restart {
+    // Older request versions lack the previous epoch, so the shutdown counts as unclean. The epoch
+    // of an earlier run reveals an older copy of the disks.
+    let previous_epoch = request.previous_broker_epoch;
+    match last {
+        _ if cluster.planted.is(Mutation::StaleCleanShutdownTrusted) => Restart::Clean,
+        Some(last) if last.epoch == previous_epoch => Restart::Clean,
+        Some(last) if last.syncs() && previous_epoch < 0 => Restart::Synced,
+        _ => Restart::Lossy,
+    }
 }
 
 /// Converts a listener in a broker's registration request to its endpoint entry in the metadata

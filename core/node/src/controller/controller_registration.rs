@@ -15,7 +15,7 @@ use crate::request::ApiError;
 
 /// Handles ControllerRegistration. Returns the record that stores the controller's listeners and
 /// supported features, and the response.
-pub fn controller_registration(
+pub(crate) fn controller_registration(
     image: &MetadataImage,
     request: &ControllerRegistrationRequest,
 ) -> (Vec<MetadataRecord>, ControllerRegistrationResponse) {

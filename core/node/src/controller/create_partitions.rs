@@ -20,7 +20,7 @@ use crate::metadata::{MetadataImage, PartitionRegistration};
 use crate::remote::METADATA_TOPIC;
 
 /// Handles CreatePartitions. Returns the records that add the new partitions, and the response.
-pub fn create_partitions(
+pub(crate) fn create_partitions(
     image: &MetadataImage,
     rng: &mut Rng,
     quota: &mut MutationQuota<'_>,

@@ -15,8 +15,9 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::alter_configs::invalid_config;
 use super::mutation_quotas::MutationQuota;
-use super::{ApiError, names, placement};
+use super::{ApiError, following, names, placement};
 use crate::config::{self, AlterOp, Alteration, BrokerConfig, Scope};
+use crate::metadata::following::{Following, MIN_INSYNC_REPLICAS};
 use crate::metadata::{ConfigResourceType, MetadataImage, PartitionRegistration};
 use crate::quorum::METADATA_TOPIC;
 
@@ -24,7 +25,7 @@ use crate::quorum::METADATA_TOPIC;
 pub(super) const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
 /// Decides which topics are created. Returns the records to write and the response.
-pub fn create_topics(
+pub(crate) fn create_topics(
     image: &MetadataImage,
     config: &BrokerConfig,
     rng: &mut Rng,
@@ -151,13 +152,26 @@ fn create_topic(
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, sentence));
     }
 
-    let configs = creation_configs(config, topic)?;
+    let mut configs = creation_configs(config, topic)?;
     let partitions = if topic.assignments.is_empty() {
         automatic_assignment(image, config, rng, topic)?
     } else {
         manual_assignment(image, topic)?
     };
     quota.take(partitions.len())?;
+
+    let replicas = partitions
+        .first()
+        .map_or(0, |partition| partition.replicas.len());
+    let following = Following {
+        factor: topic.assignments.is_empty() && names_no_factor(config, topic),
+        minimum: !configs.contains_key(MIN_INSYNC_REPLICAS),
+    };
+    if following.minimum
+        && let Some(minimum) = following::minimum(image, config, replicas)
+    {
+        configs.insert(MIN_INSYNC_REPLICAS.into(), minimum.into());
+    }
 
     let topic_id = rng.uuid();
     let name = topic.name.detached();
@@ -184,16 +198,15 @@ fn create_topic(
         indexed.map(|(index, partition)| partition.to_record(topic_id, index, version).into()),
     );
 
-    let replicas = partitions
-        .first()
-        .map_or(0, |partition| partition.replicas.len());
+    records.extend(following.record(image, topic_id));
+
     let created = CreatableTopicResult {
         name,
         topic_id,
         error_message: None,
         num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-        configs: Some(describe_configs(in_force, &configs)),
+        configs: Some(describe_configs(in_force, &configs, following)),
         ..CreatableTopicResult::default()
     };
     Ok((records, created))
@@ -242,9 +255,11 @@ fn creation_configs(
 fn describe_configs(
     in_force: &BrokerConfig,
     own: &BTreeMap<Str, Str>,
+    following: Following,
 ) -> Vec<CreatableTopicConfigs> {
-    let described =
+    let mut described =
         config::describe_topic(in_force, own.iter().map(|(key, value)| (&**key, &**value)));
+    following.describe(&mut described);
     described
         .into_iter()
         .map(|one| CreatableTopicConfigs {
@@ -257,6 +272,11 @@ fn describe_configs(
         .collect()
 }
 
+/// Tells whether neither the request nor the controller's file names a replication factor.
+fn names_no_factor(config: &BrokerConfig, topic: &CreatableTopic) -> bool {
+    topic.replication_factor == -1 && config.settings.text("default.replication.factor").is_none()
+}
+
 /// Chooses the replicas for a new topic that has no manual assignment.
 fn automatic_assignment(
     image: &MetadataImage,
@@ -265,6 +285,7 @@ fn automatic_assignment(
     topic: &CreatableTopic,
 ) -> Result<Vec<PartitionRegistration>, ApiError> {
     let replication_factor = match topic.replication_factor {
+        -1 if names_no_factor(config, topic) => placement::factor_of_cluster(image),
         -1 => i16::try_from(config.default_replication_factor).unwrap_or(i16::MAX),
         given if given < 1 => {
             return Err(ApiError::new(

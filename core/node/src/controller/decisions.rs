@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::{Instant, Now};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::ProducerIdsRecord;
@@ -49,8 +49,8 @@ pub struct Decisions {
     mutation_quotas: MutationQuotas,
     /// The sender of the next request to be decided.
     asker: Asker,
-    /// The broker whose session the last decision ended.
-    expired: Option<i32>,
+    /// The ids and epochs of the brokers whose sessions the last decision ended.
+    expired: Vec<(i32, i64)>,
     /// When preferred replicas are next given the lead; never without
     /// `auto.leader.rebalance.enable`.
     rebalance_due: Option<Instant>,
@@ -73,7 +73,7 @@ impl Decisions {
             quorum: QuorumFacts::default(),
             kraft_upgrade: None,
             producer_ids: 0..0,
-            expired: None,
+            expired: Vec::new(),
             rebalance_due: None,
             unclean_elections_due: None,
             token_expirations_due: None,
@@ -89,13 +89,13 @@ impl Decisions {
 
     /// Records which user and client id sent the next request, so that it is charged to their
     /// controller mutation quota.
-    pub fn set_asker(&mut self, asker: Asker) {
+    pub(crate) fn set_asker(&mut self, asker: Asker) {
         self.asker = asker;
     }
 
     /// Takes the level to which the quorum must raise `kraft.version`, if the request that the
     /// controller last handled asked for an upgrade.
-    pub fn take_kraft_upgrade(&mut self) -> Option<i16> {
+    pub(crate) fn take_kraft_upgrade(&mut self) -> Option<i16> {
         self.kraft_upgrade.take()
     }
 
@@ -107,7 +107,7 @@ impl Decisions {
 
     /// Ends the session of a broker that seems to have failed, ahead of its timeout. Does nothing
     /// if that would cause an unclean leader election.
-    pub fn suspect(&mut self, image: &MetadataImage, broker: i32, epoch: i64) {
+    pub(crate) fn suspect(&mut self, image: &MetadataImage, broker: i32, epoch: i64) {
         let cluster = Cluster {
             image,
             config: &self.config,
@@ -225,7 +225,7 @@ impl Coordinator for Decisions {
         };
 
         let mut is_atomic = true;
-        self.expired = None;
+        self.expired.clear();
         let mut quota = self
             .mutation_quotas
             .of(now, &committed.client_quotas, &self.asker);
@@ -382,13 +382,13 @@ impl Coordinator for Decisions {
             config: &self.config,
             planted: self.planted,
         };
-        self.expired = None;
+        self.expired = self.heartbeats.take_expired(now);
 
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now);
-        let records = if let Some((broker, epoch)) = self.heartbeats.take_expired(now) {
-            self.expired = Some(broker);
-            let registered = cluster.registered(broker, epoch);
-            registered.map_or_else(|_| Vec::new(), |broker| leadership::fence(cluster, broker))
+        let records = if !self.expired.is_empty() {
+            let expired = self.expired.iter();
+            let registered = expired.filter_map(|(id, epoch)| cluster.registered(*id, *epoch).ok());
+            leadership::fence(cluster, &Vec::from_iter(registered))
         } else if is_due(self.rebalance_due) {
             let records = rebalance(cluster);
             self.rebalance_due = self.next_leader_rebalance(now, records.len());
@@ -446,7 +446,7 @@ impl Coordinator for Decisions {
         replies: Vec<(Token, ControllerResponse)>,
     ) -> Vec<(Token, ControllerResponse)> {
         self.producer_ids = 0..0;
-        if let Some(broker) = self.expired.take() {
+        for (broker, _) in self.expired.drain(..) {
             self.heartbeats.renew(now.monotonic, broker);
         }
 

@@ -22,12 +22,12 @@ use crate::metadata::tokens::DelegationToken;
 /// The only kind of principal that may renew.
 const USER: &str = "User";
 /// The most expired tokens that one decision removes.
-pub const EXPIRATIONS_MAX: usize = 1_000;
+pub(crate) const EXPIRATIONS_MAX: usize = 1_000;
 
 /// The context in which the controller handles a delegation token request: the metadata, its
 /// settings and the current time.
 #[derive(Clone, Copy, Debug)]
-pub struct Tokens<'a> {
+pub(crate) struct Tokens<'a> {
     /// The metadata.
     pub image: &'a MetadataImage,
     /// The controller's settings.
@@ -40,7 +40,7 @@ type Mac512 = Hmac<Sha512>;
 
 impl Tokens<'_> {
     /// Creates a token for the requester, or for the owner that the request names.
-    pub fn create(
+    pub(crate) fn create(
         self,
         rng: &mut Rng,
         requester: &Str,
@@ -103,7 +103,7 @@ impl Tokens<'_> {
     }
 
     /// Renews a token, up to its maximum lifetime.
-    pub fn renew(
+    pub(crate) fn renew(
         self,
         principal: &str,
         request: &RenewDelegationTokenRequest,
@@ -131,7 +131,7 @@ impl Tokens<'_> {
     }
 
     /// Changes a token's expiry time. A negative period removes the token at once.
-    pub fn expire(
+    pub(crate) fn expire(
         self,
         principal: &str,
         request: &ExpireDelegationTokenRequest,
@@ -159,7 +159,7 @@ impl Tokens<'_> {
 
     /// Returns the metadata records that remove expired delegation tokens, at most
     /// `EXPIRATIONS_MAX` of them.
-    pub fn sweep(self) -> Vec<MetadataRecord> {
+    pub(crate) fn sweep(self) -> Vec<MetadataRecord> {
         let expired = self
             .image
             .delegation_tokens
@@ -227,7 +227,7 @@ impl Tokens<'_> {
 
 /// Returns a new token's owner: the principal that the request names, or else the requester.
 /// Returns `None` if the named principal has no type.
-pub fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> Option<Str> {
+pub(crate) fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> Option<Str> {
     match request.owner_principal_name.as_deref() {
         None | Some("") => Some(requester.detached()),
         Some(name) => Some(format!("{}:{name}", request.owner_principal_type.as_deref()?).into()),
@@ -235,7 +235,7 @@ pub fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> O
 }
 
 /// Splits a principal into its type and its name.
-pub fn split_principal(principal: &str) -> (&str, &str) {
+pub(crate) fn split_principal(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or(("", principal))
 }
 

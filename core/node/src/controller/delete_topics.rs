@@ -12,11 +12,12 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use super::mutation_quotas::MutationQuota;
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
+use crate::metadata::following::Following;
 use crate::remote::METADATA_TOPIC;
 use crate::request::ApiError;
 
 /// Decides which topics are deleted. Returns the records to write and the response.
-pub fn delete_topics(
+pub(crate) fn delete_topics(
     image: &MetadataImage,
     config: &BrokerConfig,
     quota: &mut MutationQuota<'_>,
@@ -139,6 +140,7 @@ pub fn delete_topics(
         let outcome = quota.take(partitions);
         if outcome.is_ok() {
             records.push(RemoveTopicRecord { topic_id }.into());
+            records.extend(Following::default().record(image, topic_id));
         }
         answers.add(Some(name), topic_id, outcome);
     }

@@ -14,7 +14,7 @@ use crate::metadata::{PartitionRegistration, TopicImage};
 use crate::request::ApiError;
 
 /// The most automatic elections in one decision. The next decision follows at once.
-pub const ELECTIONS_MAX: usize = 1_000;
+pub(crate) const ELECTIONS_MAX: usize = 1_000;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -22,7 +22,7 @@ const UNCLEAN: i8 = 1;
 /// Handles ElectLeaders, and returns the metadata records to write and the response. A request
 /// without a partition list means all partitions; its response omits the partitions that need no
 /// election.
-pub fn elect_leaders(
+pub(crate) fn elect_leaders(
     cluster: Cluster<'_>,
     request: &ElectLeadersRequest,
 ) -> (Vec<MetadataRecord>, ElectLeadersResponse) {
@@ -149,7 +149,7 @@ fn election_record(
 
 /// Builds the records that give leadership back to in-sync preferred replicas, for
 /// `auto.leader.rebalance.enable`. One call covers at most [`ELECTIONS_MAX`] partitions.
-pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
+pub(crate) fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     let imbalanced =
         partitions(cluster).filter(|(_, _, partition)| !partition.has_preferred_leader());
     imbalanced
@@ -163,7 +163,7 @@ pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
 /// Returns the records that elect a live replica, in sync or not, for partitions without a leader.
 /// It covers only topics with `unclean.leader.election.enable`, and at most [`ELECTIONS_MAX`]
 /// partitions per call.
-pub fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
+pub(crate) fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     partitions(cluster)
         .filter(|(_, _, partition)| partition.leader == NO_LEADER)
         .filter(|(topic, ..)| cluster.rules(topic).allows_unclean_election)

@@ -20,7 +20,7 @@ const LATE_US: i64 = 200_000;
 
 /// The statistics of the intervals between each broker's heartbeats.
 #[derive(Clone, Debug)]
-pub struct HeartbeatIntervals {
+pub(crate) struct HeartbeatIntervals {
     limit_max_us: i64,
     brokers: SmallMap<i32, HeartbeatStats>,
 }
@@ -40,7 +40,7 @@ impl HeartbeatIntervals {
     /// Creates a tracker of the intervals between brokers' heartbeats, for detecting failures
     /// early. A silent broker is suspected of having failed after `session_timeout_ms` at the
     /// latest.
-    pub fn new(session_timeout_ms: i64) -> Self {
+    pub(crate) fn new(session_timeout_ms: i64) -> Self {
         Self {
             limit_max_us: session_timeout_ms.saturating_mul(1_000),
             brokers: SmallMap::new(),
@@ -49,7 +49,7 @@ impl HeartbeatIntervals {
 
     /// Updates the statistics of the time between a broker's heartbeats with a heartbeat received
     /// at `now`. A new broker `epoch` resets them.
-    pub fn heard(&mut self, now: Instant, broker: i32, epoch: i64) {
+    pub(crate) fn heard(&mut self, now: Instant, broker: i32, epoch: i64) {
         let Some(stats) = self
             .brokers
             .get_mut(&broker)
@@ -80,7 +80,7 @@ impl HeartbeatIntervals {
     }
 
     /// Removes a broker that has been silent for too long, and returns its id and epoch.
-    pub fn take_silent(&mut self, now: Instant) -> Option<(i32, i64)> {
+    pub(crate) fn take_silent(&mut self, now: Instant) -> Option<(i32, i64)> {
         let due = self.deadline()?;
         if us_between(due, now) >= LATE_US {
             // Heartbeats may still be waiting to be read.
@@ -101,7 +101,7 @@ impl HeartbeatIntervals {
 
     /// Returns the earliest time at which a broker will be suspected of having failed, unless its
     /// next heartbeat arrives first.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.brokers
             .values()
             .filter_map(|stats| self.suspicion_deadline(stats))
@@ -110,7 +110,7 @@ impl HeartbeatIntervals {
 
     /// Discards what is known of each broker's heartbeat intervals. Call it when this node is not
     /// the active controller.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.brokers.clear();
     }
 

@@ -14,7 +14,7 @@ const ARRIVES_WITHIN_MS: i64 = 5_000;
 /// The state of this controller's attempts to register itself with the active controller: its
 /// incarnation id and the time of the next retry.
 #[derive(Clone, Debug)]
-pub struct OwnRegistration {
+pub(crate) struct OwnRegistration {
     incarnation_id: Uuid,
     /// When to try again; `None` while there is nothing to do.
     retry_at: Option<Instant>,
@@ -23,7 +23,7 @@ pub struct OwnRegistration {
 impl OwnRegistration {
     /// Creates the state that tracks this controller's registration with the active controller.
     /// `incarnation_id` identifies this run of the process.
-    pub fn new(incarnation_id: Uuid) -> Self {
+    pub(crate) fn new(incarnation_id: Uuid) -> Self {
         Self {
             incarnation_id,
             retry_at: None,
@@ -31,32 +31,32 @@ impl OwnRegistration {
     }
 
     /// Returns the id of this run of the controller.
-    pub fn incarnation_id(&self) -> Uuid {
+    pub(crate) fn incarnation_id(&self) -> Uuid {
         self.incarnation_id
     }
 
     /// Stops retrying this node's registration. Call it once the registration is in the metadata,
     /// or if there is no controller to ask.
-    pub fn done(&mut self) {
+    pub(crate) fn done(&mut self) {
         self.retry_at = None;
     }
 
     /// Tells whether this controller may send its own registration now, that is, whether any retry
     /// backoff has passed.
-    pub fn is_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }
 
     /// Records that this controller has sent its registration request, and schedules a retry after
     /// `timeout_ms`.
-    pub fn sent(&mut self, now: Instant, timeout_ms: i64) {
+    pub(crate) fn sent(&mut self, now: Instant, timeout_ms: i64) {
         self.retry_at = Some(now.plus_ms(timeout_ms));
     }
 
     /// Schedules this controller's next attempt to register, after a response from the active
     /// controller. Even an accepted registration is retried if it does not appear in the metadata
     /// in time.
-    pub fn answered(&mut self, now: Instant, is_accepted: bool) {
+    pub(crate) fn answered(&mut self, now: Instant, is_accepted: bool) {
         self.retry_at = Some(now.plus_ms(if is_accepted {
             ARRIVES_WITHIN_MS
         } else {
@@ -65,13 +65,13 @@ impl OwnRegistration {
     }
 
     /// Returns when this controller should next retry its own registration, if at all.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.retry_at
     }
 }
 
 /// Builds a ControllerRegistration request with the same contents as `record`.
-pub fn request(record: RegisterControllerRecord) -> ControllerRegistrationRequest {
+pub(crate) fn request(record: RegisterControllerRecord) -> ControllerRegistrationRequest {
     let listeners = record.end_points.into_iter().map(|endpoint| Listener {
         name: endpoint.name,
         host: endpoint.host,

@@ -3,14 +3,14 @@
 //! Every prefix of the returned records is valid alone. Partition changes precede the record of a
 //! leaving broker and follow that of a returning one.
 
-use ottla_base::planted::Mutation;
 use ottla_base::tree::{BTreeSet, IntoTree as _};
+use ottla_planted::Mutation;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{BrokerRegistrationChangeRecord, UnregisterBrokerRecord};
 
 use super::cluster::{Candidates, Cluster};
-use super::partition_change::{Election, PartitionChange};
+use super::partition_change::{Election, PartitionChange, UncleanReturn};
 use crate::metadata::topics::NO_LEADER;
 use crate::metadata::{BrokerRegistration, PartitionRegistration};
 
@@ -20,30 +20,46 @@ const IN_CONTROLLED_SHUTDOWN: i8 = 1;
 
 /// A change of a broker's state that triggers elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub(crate) enum Event<'a> {
     /// The broker may lead from now on.
     Comes(i32),
-    /// The broker leaves the ISRs. Its logs are intact, so it may become an eligible leader
-    /// replica.
-    Goes(i32),
-    /// The broker returned from an unclean shutdown. It may have lost unsynced records, so it
-    /// leaves the ISRs and the eligible leader replicas.
-    CameBackLossy(i32),
+    /// The brokers leave the ISRs. Their logs are intact, so they may become eligible leader
+    /// replicas.
+    Go(&'a [i32]),
+    /// The broker returned from an unclean shutdown, and leaves the ISRs and the eligible leader
+    /// replicas.
+    CameBack(UncleanReturn),
+}
+
+/// What a broker has kept of its records when it registers again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restart {
+    /// Everything, since it stopped cleanly.
+    Clean,
+    /// All that it had acknowledged, unless its disks were restored from a snapshot.
+    Synced,
+    /// Any part.
+    Lossy,
 }
 
 /// Recomputes the leader and ISR of the partitions that `is_concerned` selects, after the broker in
 /// `event` has come or gone. Returns the records for those that change.
-pub fn reelect(
+pub(crate) fn reelect(
     cluster: Cluster<'_>,
-    event: Event,
+    event: Event<'_>,
     is_concerned: impl Fn(Uuid, i32, &PartitionRegistration) -> bool,
 ) -> Vec<MetadataRecord> {
     let candidates = Candidates::new(cluster.image);
-    let (candidates, gone, lossy) = match event {
-        Event::Comes(broker) => (candidates.with(broker), None, None),
-        Event::Goes(broker) => (candidates.without(broker), Some(broker), None),
-        Event::CameBackLossy(broker) => (candidates.without(broker), Some(broker), Some(broker)),
+    let (candidates, gone, returned) = match &event {
+        Event::Comes(broker) => (candidates.with(*broker), &[][..], None),
+        Event::Go(brokers) => (candidates, *brokers, None),
+        Event::CameBack(returned) => (
+            candidates,
+            std::slice::from_ref(&returned.broker),
+            Some(*returned),
+        ),
     };
+    let candidates = candidates.without(gone);
     let mut records = Vec::new();
 
     for topic in cluster.image.topics.by_id.values() {
@@ -54,8 +70,8 @@ pub fn reelect(
             }
             let rules = *known.get_or_insert_with(|| cluster.rules(topic));
             let mut change = PartitionChange::new(cluster, rules, partition, candidates);
-            change.lossy = lossy;
-            change.isr.retain(|replica| Some(*replica) != gone);
+            change.returned = returned;
+            change.isr.retain(|replica| !gone.contains(replica));
             if rules.allows_unclean_election || cluster.planted.is(Mutation::UncleanElection) {
                 change.election = Election::Unclean;
             }
@@ -67,8 +83,9 @@ pub fn reelect(
 
 /// Tells whether fencing `broker` would cause an unclean election: it leads a partition that has no
 /// in-sync successor, in a topic with `unclean.leader.election.enable`.
-pub fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
-    let candidates = Candidates::new(cluster.image).without(broker);
+pub(crate) fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
+    let fenced = [broker];
+    let candidates = Candidates::new(cluster.image).without(&fenced);
     let is_succeeded = |partition: &PartitionRegistration| {
         let mut whole = partition.isr.iter().chain(&partition.elr);
         partition.replicas == [broker]
@@ -84,22 +101,24 @@ pub fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
     })
 }
 
-/// Returns the records that move a broker's leaderships, take it out of the ISRs, then fence it.
-pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
-    let mut records = leave_isrs(cluster, broker.id);
-    records.push(
-        BrokerRegistrationChangeRecord {
+/// Returns the records that move the brokers' leaderships, take them out of the ISRs, then fence
+/// them. An ISR that they leave together below its minimum keeps them all as eligible replicas.
+pub(crate) fn fence(cluster: Cluster<'_>, brokers: &[&BrokerRegistration]) -> Vec<MetadataRecord> {
+    let ids = Vec::from_iter(brokers.iter().map(|broker| broker.id));
+    let mut records = leave_isrs(cluster, &ids);
+    for broker in brokers {
+        let change = BrokerRegistrationChangeRecord {
             fenced: FENCE,
             ..empty_change_record(broker)
-        }
-        .into(),
-    );
+        };
+        records.push(change.into());
+    }
     records
 }
 
 /// Builds the records that unfence a broker and make it the leader of leaderless partitions where
 /// it is eligible. Its replicas in the `offline` log directories are not elected.
-pub fn unfence(
+pub(crate) fn unfence(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,
     offline: &[Uuid],
@@ -122,7 +141,7 @@ pub fn unfence(
 
 /// Returns the records that put a broker into controlled shutdown: it gives up its leaderships and
 /// gets no new ones.
-pub fn begin_controlled_shutdown(
+pub(crate) fn begin_controlled_shutdown(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,
 ) -> Vec<MetadataRecord> {
@@ -133,32 +152,32 @@ pub fn begin_controlled_shutdown(
     change
         .into_iter()
         .map(MetadataRecord::from)
-        .chain(leave_isrs(cluster, broker.id))
+        .chain(leave_isrs(cluster, &[broker.id]))
         .collect()
 }
 
 /// Returns the partition changes that take a restarted broker's previous incarnation out of the
-/// ISRs. `is_clean` means that it is known to have synced everything. Otherwise the broker also
-/// stops being an eligible leader replica.
-pub fn replace(cluster: Cluster<'_>, broker: i32, is_clean: bool) -> Vec<MetadataRecord> {
-    if is_clean || !cluster.image.features.has_eligible_leader_replicas() {
-        return leave_isrs(cluster, broker);
+/// ISRs. Unless it has stopped cleanly, it also stops being an eligible leader replica.
+pub(crate) fn replace(cluster: Cluster<'_>, broker: i32, restart: Restart) -> Vec<MetadataRecord> {
+    if restart == Restart::Clean || !cluster.image.features.has_eligible_leader_replicas() {
+        return leave_isrs(cluster, &[broker]);
     }
-    let in_sync = reelect(cluster, Event::CameBackLossy(broker), |_, _, one| {
-        one.isr.contains(&broker)
+
+    let event = Event::CameBack(UncleanReturn {
+        broker,
+        was_synced: restart == Restart::Synced,
     });
-    let eligible = reelect(cluster, Event::CameBackLossy(broker), |_, _, one| {
-        one.elr.contains(&broker)
-    });
+    let in_sync = reelect(cluster, event, |_, _, one| one.isr.contains(&broker));
+    let eligible = reelect(cluster, event, |_, _, one| one.elr.contains(&broker));
     in_sync.into_iter().chain(eligible).collect()
 }
 
 /// Returns the records that take a broker out of all ISRs and ELRs, and unregister it.
-pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+pub(crate) fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let id = broker.id;
     let epoch = broker.epoch;
-    let mut records = leave_isrs(cluster, id);
-    records.extend(reelect(cluster, Event::Goes(id), |_, _, one| {
+    let mut records = leave_isrs(cluster, &[id]);
+    records.extend(reelect(cluster, Event::Go(&[id]), |_, _, one| {
         one.elr.contains(&id)
     }));
     records.push(
@@ -174,7 +193,7 @@ pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<Meta
 /// Returns the metadata records that take a broker's failed log directories offline, and update the
 /// leaders and ISRs of the partitions in them (KIP-858). Directories that are already offline are
 /// ignored.
-pub fn directories_offline(
+pub(crate) fn directories_offline(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,
     offline: &[Uuid],
@@ -194,7 +213,7 @@ pub fn directories_offline(
             .directory(broker.id)
             .is_some_and(|directory| lost.contains(&directory))
     };
-    let mut records = reelect(cluster, Event::Goes(broker.id), is_in_lost);
+    let mut records = reelect(cluster, Event::Go(&[broker.id]), is_in_lost);
     let log_dirs = left.into_iter().collect();
     records.push(
         BrokerRegistrationChangeRecord {
@@ -208,7 +227,7 @@ pub fn directories_offline(
 
 /// Builds the metadata record that sets a broker's cordoned log directories, which take no new
 /// replicas (KIP-1066). Returns `None` if they are unchanged.
-pub fn directories_cordoned(
+pub(crate) fn directories_cordoned(
     broker: &BrokerRegistration,
     cordoned: &[Uuid],
 ) -> Option<MetadataRecord> {
@@ -224,10 +243,10 @@ pub fn directories_cordoned(
     (!is_known).then(|| change.into())
 }
 
-/// Returns the records that take a broker out of all ISRs and move its leaderships elsewhere.
-fn leave_isrs(cluster: Cluster<'_>, broker: i32) -> Vec<MetadataRecord> {
-    reelect(cluster, Event::Goes(broker), |_, _, partition| {
-        partition.isr.contains(&broker)
+/// Returns the records that take brokers out of all ISRs and move their leaderships elsewhere.
+fn leave_isrs(cluster: Cluster<'_>, brokers: &[i32]) -> Vec<MetadataRecord> {
+    reelect(cluster, Event::Go(brokers), |_, _, partition| {
+        brokers.iter().any(|broker| partition.isr.contains(broker))
     })
 }
 

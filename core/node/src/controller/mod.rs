@@ -27,6 +27,7 @@ mod delegation_tokens;
 mod delete_topics;
 mod elections;
 mod fencing;
+mod following;
 mod heartbeat_intervals;
 mod heartbeats;
 mod introduction;
@@ -60,17 +61,17 @@ pub(crate) use apis::Received;
 pub use apis::{ControllerRequest, ControllerResponse};
 pub(crate) use cluster::min_isr;
 pub use decisions::Decisions;
-pub use delegation_tokens::{split_principal, token_owner};
+pub(crate) use delegation_tokens::{split_principal, token_owner};
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_client::balancer::Report;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::AddRaftVoterResponse;
 use ottla_protocol::{ErrorCode, Uuid};
-pub use registration::{Incarnation, registration_request};
+pub(crate) use registration::{Incarnation, registration_request};
 pub use request::ControllerEvent;
 pub use update_features::QuorumFacts;
 
@@ -93,7 +94,7 @@ use crate::quorum::admission::Admission;
 use crate::quorum::raft::{Quorum, QuorumEffect, QuorumEvent, Request as QuorumRequest};
 use crate::quorum::{self, OpenError, Opened};
 use crate::replicated_log::ReplicatedLog;
-pub use crate::request::ApiError;
+pub(crate) use crate::request::ApiError;
 use crate::request::RequestContext;
 
 /// The longest time that a stopping quorum leader may take to hand over, ms.

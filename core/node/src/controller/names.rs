@@ -43,7 +43,7 @@ pub(super) struct CollisionIndex<'a> {
 impl<'a> CollisionIndex<'a> {
     /// Creates a lazily built index of the topics in `image`, for detecting name collisions. Names
     /// such as `a.b` and `a_b` collide, because they give the same metric name.
-    pub fn new(image: &'a MetadataImage) -> Self {
+    pub(crate) fn new(image: &'a MetadataImage) -> Self {
         Self {
             image,
             by_metric_name: OnceCell::new(),
@@ -51,7 +51,7 @@ impl<'a> CollisionIndex<'a> {
     }
 
     /// Refuses a name that differs from an existing topic's only in `.` versus `_`.
-    pub fn check(&self, name: &str) -> Result<(), ApiError> {
+    pub(crate) fn check(&self, name: &str) -> Result<(), ApiError> {
         if !has_collision_chars(name) {
             return Ok(());
         }

@@ -16,11 +16,11 @@ const HELD_MS: i64 = 60_000;
 const AGAIN_MS: i64 = 100;
 
 /// A client's request, with the version at which it came.
-pub type Ask = (RequestContext, ControllerRequest, i16);
+pub(crate) type Ask = (RequestContext, ControllerRequest, i16);
 
 /// The client requests that were forwarded to the active controller and have no response yet.
 #[derive(Clone, Debug, Default)]
-pub struct ParkedRequests {
+pub(crate) struct ParkedRequests {
     asked: SmallMap<Token, Parked>,
 }
 
@@ -36,7 +36,7 @@ struct Parked {
 impl ParkedRequests {
     /// Holds on to a request forwarded to the controller until it is answered. `token` identifies
     /// the request, and `ask` builds it unless it is already held.
-    pub fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
+    pub(crate) fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
         self.asked.or_insert_with(token, || Parked {
             ask: ask(),
             expires_at: now.plus_ms(HELD_MS),
@@ -46,19 +46,19 @@ impl ParkedRequests {
 
     /// Drops a client's request that was kept for resending to the next active controller. Called
     /// once the request is answered, or this node itself becomes the active controller.
-    pub fn forget(&mut self, token: Token) {
+    pub(crate) fn forget(&mut self, token: Token) {
         self.asked.remove(&token);
     }
 
     /// Drops the requests of a closed connection.
-    pub fn closed(&mut self, connection: ConnectionId) {
+    pub(crate) fn closed(&mut self, connection: ConnectionId) {
         self.asked.retain(|token, _| token.connection != connection);
     }
 
     /// Handles a forwarded request that no active controller accepted. Returns `None` if the
     /// request will be retried. Otherwise returns the response for the client, which is
     /// `REQUEST_TIMED_OUT` once the request's deadline has passed.
-    pub fn refused(
+    pub(crate) fn refused(
         &mut self,
         now: Instant,
         token: Token,
@@ -80,7 +80,7 @@ impl ParkedRequests {
 
     /// Returns the forwarded requests to retry now, and clears their retry times. While there is no
     /// active controller, only expired requests are due.
-    pub fn take_due(&mut self, now: Instant, has_leader: bool) -> Vec<(Token, Ask)> {
+    pub(crate) fn take_due(&mut self, now: Instant, has_leader: bool) -> Vec<(Token, Ask)> {
         let mut due = Vec::new();
         for (token, parked) in self.asked.iter_mut() {
             if parked.due_at(has_leader).is_some_and(|at| at <= now) {
@@ -93,7 +93,7 @@ impl ParkedRequests {
 
     /// Returns the earliest time at which a waiting request is to be forwarded to the controller
     /// again. If there is no active controller, returns the earliest time at which one expires.
-    pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
+    pub(crate) fn deadline(&self, has_leader: bool) -> Option<Instant> {
         self.asked
             .values()
             .filter_map(|parked| parked.due_at(has_leader))

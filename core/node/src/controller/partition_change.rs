@@ -10,10 +10,14 @@
 //! `min.insync.replicas`. The high watermark cannot advance from then on, so the replica still has
 //! every committed record. It leaves the ELR if it returns from an unclean shutdown.
 //!
-//! Any other election is unclean, and may lose records. If the ISR and the ELR are both empty, the
-//! last leader is elected, which `last_known_elr` remembers while there is no leader. Failing that,
-//! an unclean election takes any live replica, if it is allowed. The new leader is then alone in
-//! the ISR and marked as recovering (KIP-704).
+//! Where brokers sync, `last_known_elr` keeps the replicas that have left for that reason. One that
+//! was synced compares its log with the others, and proposes a leader (`partition/comparison.rs`).
+//! That election is clean too.
+//!
+//! Any other election is unclean, and may lose records. If the ISR and the ELR are both empty and
+//! no replica will compare, the last leader is elected, which is the first of `last_known_elr`
+//! while there is no leader. Failing that, an unclean election takes any live replica, if it is
+//! allowed. The new leader is then alone in the ISR and marked as recovering (KIP-704).
 
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
@@ -23,17 +27,17 @@ use ottla_protocol::records::metadata::PartitionChangeRecord;
 use super::cluster::{Candidates, Cluster, TopicRules};
 use super::placement;
 use crate::metadata::topics::{NO_LEADER, NO_LEADER_CHANGE};
-use crate::metadata::{MetadataImage, PartitionRegistration};
+use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 /// The `leader_recovery_state` of a leader that was elected cleanly, or has recovered since.
-pub const RECOVERED: i8 = 0;
+pub(crate) const RECOVERED: i8 = 0;
 /// In `leader_recovery_state`: the leader was elected uncleanly and has not said yet that it is
 /// ready (KIP-704).
-pub const RECOVERING: i8 = 1;
+pub(crate) const RECOVERING: i8 = 1;
 
 /// The kind of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Election {
+pub(crate) enum Election {
     /// Elects the preferred replica if it is in sync, and otherwise acts like `Online`.
     Preferred,
     /// Keeps the leader if it is live and in sync, or else elects a replica that is.
@@ -42,10 +46,18 @@ pub enum Election {
     Unclean,
 }
 
+/// A broker that registers again after an unclean shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UncleanReturn {
+    pub broker: i32,
+    /// Whether it had synced all that it acknowledged.
+    pub was_synced: bool,
+}
+
 /// A builder for the change of one partition. The fields start as the partition's current state;
 /// edit them, then call [`PartitionChange::build`].
 #[derive(Clone, Debug)]
-pub struct PartitionChange<'a> {
+pub(crate) struct PartitionChange<'a> {
     image: &'a MetadataImage,
     before: &'a PartitionRegistration,
     min_isr: usize,
@@ -63,14 +75,14 @@ pub struct PartitionChange<'a> {
     /// See [`RECOVERING`].
     pub leader_recovery_state: i8,
     /// A broker that may have lost records since it was in sync.
-    pub lossy: Option<i32>,
+    pub returned: Option<UncleanReturn>,
     /// A broker, and the directory that it has put its replica into.
     pub directory: Option<(i32, Uuid)>,
 }
 
 impl<'a> PartitionChange<'a> {
     /// Starts a change from the partition's current state.
-    pub fn new(
+    pub(crate) fn new(
         cluster: Cluster<'a>,
         rules: TopicRules,
         before: &'a PartitionRegistration,
@@ -87,14 +99,18 @@ impl<'a> PartitionChange<'a> {
             removing: before.removing_replicas.clone(),
             adding: before.adding_replicas.clone(),
             leader_recovery_state: before.leader_recovery_state,
-            lossy: None,
+            returned: None,
             directory: None,
         }
     }
 
     /// Completes any finished reassignment, elects the partition's leader, and returns the
     /// resulting metadata record. Returns `None` if nothing changes.
-    pub fn build(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
+    pub(crate) fn build(
+        mut self,
+        topic_id: Uuid,
+        partition_id: i32,
+    ) -> Option<PartitionChangeRecord> {
         let before = self.before;
         let version = self.image.features.metadata_version();
         let has_elr = self.image.features.has_eligible_leader_replicas();
@@ -110,7 +126,8 @@ impl<'a> PartitionChange<'a> {
         } else {
             before.elr.clone()
         };
-        let (leader, is_unclean) = self.elect(&elr, has_elr);
+        let last_known_elr = self.last_known_elr();
+        let (leader, is_unclean) = self.elect(&elr, has_elr, &last_known_elr);
 
         if leader != before.leader {
             record.leader = leader;
@@ -131,7 +148,8 @@ impl<'a> PartitionChange<'a> {
         if record.leader == NO_LEADER_CHANGE && !contains_all(&self.replicas, &before.replicas) {
             record.leader = before.leader;
         }
-        if record.isr.is_some() || !has_elr {
+        // Brokers that were fenced together leave more eligible replicas than the minimum.
+        if record.isr.is_some() || !has_elr || self.isr.len() >= self.min_isr {
             elr.clear();
         }
         if sorted(&elr) != sorted(&before.elr) {
@@ -153,7 +171,8 @@ impl<'a> PartitionChange<'a> {
         }
 
         if has_elr {
-            record.last_known_elr = self.new_last_known_elr(record.leader);
+            let known = self.with_leader(last_known_elr, record.leader);
+            record.last_known_elr = (known != before.last_known_elr).then_some(known);
         }
         if version.has_directories() {
             let directories = self.directories(partition_id);
@@ -218,14 +237,54 @@ impl<'a> PartitionChange<'a> {
             .filter(|replica| {
                 self.before.replicas.contains(replica) && self.replicas.contains(replica)
             })
-            .filter(|replica| !self.isr.contains(replica) && self.lossy != Some(*replica))
+            .filter(|replica| !self.isr.contains(replica) && !self.has_returned(*replica))
             .collect()
+    }
+
+    fn has_returned(&self, replica: i32) -> bool {
+        self.returned.is_some_and(|one| one.broker == replica)
+    }
+
+    /// Lists the replicas that had every committed record until an unclean shutdown. Apache Kafka
+    /// keeps only the last leader there, and so does a partition of which no broker syncs.
+    fn last_known_elr(&self) -> Vec<i32> {
+        let before = self.before;
+        let mut known = before.last_known_elr.clone();
+        let syncs = |id: &i32| {
+            self.image
+                .broker(*id)
+                .is_some_and(BrokerRegistration::syncs)
+        };
+        if known.len() <= 1 && !before.replicas.iter().any(syncs) {
+            return known;
+        }
+        if self.isr.len() >= self.min_isr {
+            // The high watermark advances without them.
+            return Vec::new();
+        }
+
+        let returned = self.returned.map(|one| one.broker);
+        known.extend(returned.filter(|id| before.is_electable(*id) && !known.contains(id)));
+        known.retain(|replica| self.replicas.contains(replica));
+        known
+    }
+
+    /// Tells whether the replica, one of `last_known_elr`, will compare its log with the others.
+    fn will_compare(&self, replica: i32) -> bool {
+        let was_synced = match self.returned {
+            Some(returned) if returned.broker == replica => returned.was_synced,
+            _ => self
+                .image
+                .broker(replica)
+                .is_some_and(BrokerRegistration::was_synced),
+        };
+        was_synced && self.replicas.len() > 1
     }
 
     /// Chooses the partition's leader, or `NO_LEADER`, and tells whether that election is unclean.
     /// `elr` lists the eligible leader replicas, and `has_elr` says whether that feature is
     /// enabled.
-    fn elect(&self, elr: &[i32], has_elr: bool) -> (i32, bool) {
+    fn elect(&self, elr: &[i32], has_elr: bool, last_known_elr: &[i32]) -> (i32, bool) {
         let is_valid = |replica: &i32| {
             let is_in_sync =
                 self.isr.contains(replica) || self.isr.is_empty() && elr.contains(replica);
@@ -245,7 +304,8 @@ impl<'a> PartitionChange<'a> {
         }
 
         let last_known = match self.before.last_known_elr[..] {
-            [leader] if has_elr && elr.is_empty() && self.isr.is_empty() => Some(leader),
+            _ if last_known_elr.iter().any(|id| self.will_compare(*id)) => None,
+            [leader, ..] if has_elr && elr.is_empty() && self.isr.is_empty() => Some(leader),
             _ => None,
         };
         let anybody = || {
@@ -271,18 +331,19 @@ impl<'a> PartitionChange<'a> {
         self.candidates.accepts(self.before, *replica)
     }
 
-    /// Returns the partition's new `last_known_elr` when its leader changes to `leader`, or `None`
-    /// if the list is unchanged. Despite its name, the list holds the last leader of a leaderless
-    /// partition. Electing a new leader clears it.
-    fn new_last_known_elr(&self, leader: i32) -> Option<Vec<i32>> {
-        let before = self.before;
+    /// Adapts `last_known_elr` to a change of the leader. It begins with the last leader of a
+    /// leaderless partition, and an election clears it.
+    fn with_leader(&self, mut last_known_elr: Vec<i32>, leader: i32) -> Vec<i32> {
+        let last = self.before.leader;
         match leader {
-            NO_LEADER if before.last_known_elr.is_empty() && before.leader >= 0 => {
-                Some(vec![before.leader])
+            NO_LEADER if last >= 0 => {
+                last_known_elr.retain(|replica| *replica != last);
+                last_known_elr.insert(0, last);
             }
-            0.. if !before.last_known_elr.is_empty() => Some(Vec::new()),
-            _ => None,
+            0.. => last_known_elr.clear(),
+            _ => {}
         }
+        last_known_elr
     }
 
     /// Returns the log directory id of each replica that the partition will have after this change.

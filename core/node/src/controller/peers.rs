@@ -1,8 +1,8 @@
 //! Requests to the other replicas of the metadata log, and to the active controller.
 
+use crate::trace::{TraceEvent, Traces};
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_base::trace::{TraceEvent, Traces};
 use ottla_client::network::{
     self, Lane, LinkEffect, LinkEvent, LinkId, Network, Reach, Reply, Target,
 };
@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT_MS: i64 = 5_000;
 
 /// The links to other nodes, and the requests in flight on them.
 #[derive(Clone, Debug)]
-pub struct Peers {
+pub(crate) struct Peers {
     network: Network,
     asked: SmallMap<network::RequestId, InFlightRequest>,
     /// Refusals of requests that cannot be forwarded.
@@ -63,7 +63,7 @@ struct EnvelopedApi {
 
 /// The outcome of a request to another node.
 #[derive(Clone, Debug)]
-pub enum Answered {
+pub(crate) enum Answered {
     /// A response or a failure to pass to the quorum.
     Quorum(QuorumEvent),
     /// Whether this controller is registered.
@@ -78,7 +78,7 @@ pub enum Answered {
 
 /// The result of checking whether a broker is alive by sending it an ApiVersions request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub(crate) enum Look {
     Answered,
     /// The broker's host refused the connection: no process listens there.
     Refused,
@@ -146,7 +146,7 @@ impl Forward for ForwardedRequest<'_> {
 
 impl Peers {
     /// Creates the network client through which node `node_id` sends requests to its quorum peers.
-    pub fn new(node_id: i32) -> Self {
+    pub(crate) fn new(node_id: i32) -> Self {
         Self {
             network: Network::new(format!("raft-client-{node_id}")),
             asked: SmallMap::new(),
@@ -157,7 +157,7 @@ impl Peers {
     /// Forwards a request to the active controller. If a client sent it, `client` holds its API
     /// version and context, and it is wrapped in an Envelope (KIP-590). The version is kept, since
     /// fields may mean something else in another version.
-    pub fn forward(
+    pub(crate) fn forward(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -186,7 +186,7 @@ impl Peers {
 
     /// Sends a Raft request from this node's metadata replica to another. [`Peers::take_answers`]
     /// returns its response or its failure.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -203,7 +203,7 @@ impl Peers {
     /// Forwards a client's KRaft quorum request, such as AddRaftVoter, to the active controller. It
     /// avoids the connection that Raft's fetches use. A voter change is answered only once
     /// committed, so there it could block the very fetch that would commit it.
-    pub fn forward_to_quorum(
+    pub(crate) fn forward_to_quorum(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -247,7 +247,7 @@ impl Peers {
     }
 
     /// Sends this controller's registration to the active one (KIP-919).
-    pub fn register(
+    pub(crate) fn register(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -263,7 +263,7 @@ impl Peers {
     }
 
     /// Sends a broker an ApiVersions request to find out whether it is still running.
-    pub fn look(&mut self, now: Instant, broker: i32, target: &Target) {
+    pub(crate) fn look(&mut self, now: Instant, broker: i32, target: &Target) {
         let link = (target, Lane::Data);
         let id = self.network.send_on(
             now,
@@ -277,7 +277,7 @@ impl Peers {
     }
 
     /// Opens a connection to a voter. [`Peers::is_connected`] tells the outcome.
-    pub fn connect(&mut self, now: Instant, to: &Peer) {
+    pub(crate) fn connect(&mut self, now: Instant, to: &Peer) {
         let target = Target {
             host: to.host.clone(),
             port: to.port,
@@ -292,7 +292,7 @@ impl Peers {
     }
 
     /// Tells whether a voter has responded on a connection that is still open.
-    pub fn is_connected(&self, to: &Peer) -> bool {
+    pub(crate) fn is_connected(&self, to: &Peer) -> bool {
         let target = Target {
             host: to.host.clone(),
             port: to.port,
@@ -302,13 +302,13 @@ impl Peers {
 
     /// Queues an error response for a request that cannot be forwarded to any controller.
     /// [`Peers::take_answers`] returns it later.
-    pub fn refuse(&mut self, token: Token, refusal: ControllerResponse) {
+    pub(crate) fn refuse(&mut self, token: Token, refusal: ControllerResponse) {
         self.unsent.push((token, refusal));
     }
 
     /// Fails the forwarded requests that still await a response, since the controller that they
     /// were sent to is no longer the active one.
-    pub fn refuse_forwarded(&mut self) {
+    pub(crate) fn refuse_forwarded(&mut self) {
         let is_forwarded = |asked: &InFlightRequest| {
             matches!(
                 asked,
@@ -334,37 +334,37 @@ impl Peers {
 
     /// Tells whether [`Peers::take_answers`] has error responses waiting, for requests that could
     /// not be forwarded to another node.
-    pub fn has_refused(&self) -> bool {
+    pub(crate) fn has_refused(&self) -> bool {
         !self.unsent.is_empty()
     }
 
     /// Passes an I/O event of a connection to another node to the network client.
-    pub fn handle(&mut self, event: LinkEvent) {
+    pub(crate) fn handle(&mut self, event: LinkEvent) {
         self.network.handle(event);
     }
 
     /// Records that a link's connection was refused: no process listens at its address.
-    pub fn refused(&mut self, link: LinkId) {
+    pub(crate) fn refused(&mut self, link: LinkId) {
         self.network.refused(link);
     }
 
     /// Fails the requests that have timed out.
-    pub fn tick(&mut self, now: Instant) {
+    pub(crate) fn tick(&mut self, now: Instant) {
         self.network.tick(now);
     }
 
     /// Returns when [`Peers::tick`] is next due.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.network.deadline()
     }
 
     /// Takes the pending I/O on the connections to other nodes, for the server to carry out.
-    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }
 
     /// Takes the outcomes of the requests that have completed, failed or been refused.
-    pub fn take_answers(&mut self) -> Vec<Answered> {
+    pub(crate) fn take_answers(&mut self) -> Vec<Answered> {
         let replies = self.network.take_replies();
         let answer = |reply: Reply| {
             Some(match self.asked.remove(&reply.id)? {

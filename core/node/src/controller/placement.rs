@@ -5,13 +5,13 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::racks::Racks;
 use crate::config::BrokerConfig;
-use crate::metadata::goals::{COPIES, Goals, is_internal};
+use crate::metadata::goals::{COPIES, Goals, is_internal, unreachable_brokers};
 use crate::metadata::topics::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::request::ApiError;
 
 /// Places new partitions, numbered from `first`, on brokers chosen by [`Racks`].
-pub fn place(
+pub(crate) fn place(
     image: &MetadataImage,
     rng: &mut Rng,
     first: i32,
@@ -24,15 +24,8 @@ pub fn place(
         ApiError::new(ErrorCode::InvalidReplicationFactor, sentence)
     };
 
-    // A broker in controlled shutdown gets no replicas; a fenced one may be back soon.
-    let stays = |broker: &&BrokerRegistration| broker.fenced || !broker.in_controlled_shutdown;
-    let removed = Goals::stored(image).removed;
-    let usable = image
-        .brokers()
-        .filter(stays)
-        .filter(|broker| !is_cordoned(broker) && !removed.contains(&broker.id));
-    let unreachable = crate::metadata::goals::unreachable_brokers(image);
-    let mut usable = Vec::from_iter(usable);
+    let unreachable = unreachable_brokers(image);
+    let mut usable = Vec::from_iter(available_brokers(image));
     let is_reachable = |broker: &&BrokerRegistration| !unreachable.contains(&broker.id);
     if usable.iter().copied().filter(is_reachable).count()
         >= replication_factor.unsigned_abs().into()
@@ -72,6 +65,28 @@ pub fn place(
         .collect()
 }
 
+/// Lists the brokers that may get new replicas. One in controlled shutdown gets none; a fenced one
+/// may be back soon.
+pub(super) fn available_brokers(
+    image: &MetadataImage,
+) -> impl Iterator<Item = &BrokerRegistration> {
+    let removed = Goals::stored(image).removed;
+    image.brokers().filter(move |broker| {
+        (broker.fenced || !broker.in_controlled_shutdown)
+            && !is_cordoned(broker)
+            && !removed.contains(&broker.id)
+    })
+}
+
+/// Returns the replication factor of a new topic that follows the cluster. The balancer adds the
+/// replicas of brokers that are down now.
+pub(super) fn factor_of_cluster(image: &MetadataImage) -> i16 {
+    let unreachable = unreachable_brokers(image);
+    let running = available_brokers(image)
+        .filter(|broker| broker.is_active() && !unreachable.contains(&broker.id));
+    running.take(COPIES).count().max(1) as i16
+}
+
 /// Refuses a manual assignment that adds a replica on a broker which is being removed, or whose log
 /// directories are all cordoned.
 pub(super) fn check_cordons<'a>(
@@ -105,12 +120,8 @@ pub(super) fn min_replication_factor(
     config: &BrokerConfig,
     topic: &str,
 ) -> i16 {
-    let goals = Goals::of(image, config);
-    let usable = image.brokers().filter(|broker| {
-        broker.is_active() && !is_cordoned(broker) && !goals.removed.contains(&broker.id)
-    });
-    if goals.is_automatic && is_internal(image, topic) {
-        usable.take(COPIES).count() as i16
+    if Goals::of(image, config).is_automatic && is_internal(image, topic) {
+        factor_of_cluster(image)
     } else {
         0
     }
@@ -129,7 +140,7 @@ pub(super) fn is_cordoned(broker: &BrokerRegistration) -> bool {
 }
 
 /// Validates a manual assignment of replicas, and returns the new partition.
-pub fn assigned_partition(
+pub(crate) fn assigned_partition(
     image: &MetadataImage,
     index: i32,
     replicas: &[i32],
@@ -147,7 +158,7 @@ pub fn assigned_partition(
 }
 
 /// Checks replicas that were assigned by hand.
-pub fn validate_manual(
+pub(crate) fn validate_manual(
     image: &MetadataImage,
     replicas: &[i32],
     replication_factor: Option<usize>,
@@ -213,7 +224,7 @@ fn new_partition(
 /// Chooses the log directory on `broker` for a new replica of partition `index`. A topic's
 /// partitions go round-robin over the directories, skipping those that are cordoned (closed to new
 /// replicas).
-pub fn directory(image: &MetadataImage, broker: i32, index: i32) -> Uuid {
+pub(crate) fn directory(image: &MetadataImage, broker: i32, index: i32) -> Uuid {
     let Some(broker) = image.broker(broker) else {
         return DIRECTORY_UNASSIGNED;
     };

@@ -9,7 +9,7 @@ use super::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
 
 /// The token of this node's own requests for a block of ids.
-pub const TOKEN: Token = Token {
+pub(crate) const TOKEN: Token = Token {
     connection: ConnectionId::BROKER,
     request: u64::MAX,
 };
@@ -17,7 +17,7 @@ pub const TOKEN: Token = Token {
 /// The block of producer ids that the active controller has allocated to this broker, and the
 /// requests that wait for the next block.
 #[derive(Clone, Debug, Default)]
-pub struct ProducerIds {
+pub(crate) struct ProducerIds {
     block: std::ops::Range<i64>,
     waiting: Vec<Token>,
 }
@@ -25,7 +25,7 @@ pub struct ProducerIds {
 impl ProducerIds {
     /// Returns the next producer id of the allocated block. If the block is used up, queues the
     /// request's `token` to wait for a new block and returns `None`.
-    pub fn next(&mut self, token: Token) -> Option<i64> {
+    pub(crate) fn next(&mut self, token: Token) -> Option<i64> {
         let id = self.block.next();
         if id.is_none() {
             self.waiting.push(token);
@@ -36,7 +36,7 @@ impl ProducerIds {
     /// Returns the AllocateProducerIds request to send when the first client starts waiting for a
     /// producer id. Returns `None` for later waiters, since a new block of ids has already been
     /// requested.
-    pub fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
+    pub(crate) fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
         let request = AllocateProducerIdsRequest {
             broker_id,
             broker_epoch,
@@ -47,7 +47,10 @@ impl ProducerIds {
     /// Handles the controller's response to AllocateProducerIds, and returns the replies to the
     /// requests waiting for a producer id. Each gets an id from the new block, or a retriable error
     /// if none is left.
-    pub fn answered(&mut self, response: &ControllerResponse) -> Vec<(Token, ControllerResponse)> {
+    pub(crate) fn answered(
+        &mut self,
+        response: &ControllerResponse,
+    ) -> Vec<(Token, ControllerResponse)> {
         if let ControllerResponse::AllocateProducerIds(AllocateProducerIdsResponse {
             error_code: 0,
             producer_id_start: start,

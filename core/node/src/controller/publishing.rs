@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::Mutation;
+use crate::trace::TraceEvent;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::records::metadata::RemoveTopicRecord;
 
 use super::{ControllerMessage, MetadataReplica};

@@ -21,10 +21,11 @@ use ottla_protocol::{ErrorCode, Str};
 use super::cluster::{Candidates, Cluster};
 use super::partition_change::{Election, PartitionChange};
 use super::{ApiError, placement};
+use crate::metadata::following::Following;
 use crate::metadata::{MetadataImage, PartitionRegistration};
 
 /// Starts or cancels reassignments. Returns the records to write and the response.
-pub fn alter_partition_reassignments(
+pub(crate) fn alter_partition_reassignments(
     cluster: Cluster<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> (Vec<MetadataRecord>, AlterPartitionReassignmentsResponse) {
@@ -43,6 +44,21 @@ pub fn alter_partition_reassignments(
                 error_code,
                 error_message,
             });
+        }
+
+        if let Some(known) = cluster.image.topic(&topic.name) {
+            let changes_factor = |asked: &ReassignablePartition| {
+                let partition = known.partitions.get(&asked.partition_index);
+                partition
+                    .zip(asked.replicas.as_ref())
+                    .is_some_and(|(partition, replicas)| {
+                        check_replication_factor(partition, replicas.len()).is_err()
+                    })
+            };
+            let mut outcomes = topic.partitions.iter().zip(&partitions);
+            if outcomes.any(|(asked, done)| done.error_code == 0 && changes_factor(asked)) {
+                records.extend(Following::fix_factor(cluster.image, known.id));
+            }
         }
 
         responses.push(ReassignableTopicResponse {
@@ -194,7 +210,7 @@ fn check_replication_factor(
 }
 
 /// Lists the reassignments in progress.
-pub fn list_partition_reassignments(
+pub(crate) fn list_partition_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {

@@ -10,7 +10,9 @@ use ottla_protocol::records::metadata::{
 use ottla_protocol::{Str, Uuid};
 
 use crate::config::BrokerConfig;
-use crate::metadata::features::{METADATA_VERSION, OTTLA_VERSION, SOFTWARE_PREFIX, SUPPORTED};
+use crate::metadata::features::{
+    METADATA_VERSION, OTTLA_VERSION, SOFTWARE_PREFIX, SUPPORTED, SYNCS,
+};
 use crate::metadata::topics::NO_LEADER;
 use crate::metadata::{MetadataImage, MetadataVersion, PartitionRegistration};
 use crate::quorum::format::controller_endpoints;
@@ -19,7 +21,7 @@ const UNFENCED: i8 = -1;
 
 /// Returns the record with which the quorum's only voter re-registers itself as a controller on
 /// start-up. The list is empty if `metadata.version` has no controller registrations.
-pub fn register_controller_again(
+pub(crate) fn register_controller_again(
     image: &MetadataImage,
     config: &BrokerConfig,
     incarnation_id: Uuid,
@@ -38,7 +40,7 @@ pub fn register_controller_again(
 /// Returns the records that register and unfence a cluster's only broker at startup, with `offset`
 /// as its broker epoch. Each of its partitions gets a new leader epoch, because unsynced records
 /// may have been lost. A partition outside the online `directories` gets no leader.
-pub fn register(
+pub(crate) fn register(
     image: &MetadataImage,
     config: &BrokerConfig,
     directories: &[Uuid],
@@ -180,7 +182,7 @@ fn features(config: &BrokerConfig) -> impl Iterator<Item = (Str, i16, i16)> {
 }
 
 /// Builds this controller's registration record.
-pub fn register_controller(
+pub(crate) fn register_controller(
     config: &BrokerConfig,
     incarnation_id: Uuid,
 ) -> RegisterControllerRecord {
@@ -227,11 +229,11 @@ pub struct Incarnation {
     /// The ids of the usable log directories.
     pub directories: Vec<Uuid>,
     /// The broker epoch of the last run if that stopped cleanly; otherwise −1.
-    pub previous_epoch: i64,
+    pub(crate) previous_epoch: i64,
 }
 
 /// Builds this broker's BrokerRegistration request.
-pub fn registration_request(
+pub(crate) fn registration_request(
     image: &MetadataImage,
     config: &BrokerConfig,
     me: &Incarnation,
@@ -294,7 +296,9 @@ fn register_broker(
                 security_protocol: listener.security_protocol.id(),
             });
 
-    let features = features(config).chain([(OTTLA_VERSION.into(), 0, 0)]);
+    let syncs = config.syncs_batches().then_some(SYNCS);
+    let own = [OTTLA_VERSION].into_iter().chain(syncs);
+    let features = features(config).chain(own.map(|name| (name.into(), 0, 0)));
     let features = features.map(|(name, min_supported_version, max_supported_version)| {
         register_broker_record::BrokerFeature {
             name,

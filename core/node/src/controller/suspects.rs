@@ -24,7 +24,7 @@ const UNCLEAR_MAX: u8 = 5;
 /// The brokers that the controller suspects have crashed. It also tracks which broker is on each
 /// connection.
 #[derive(Clone, Debug, Default)]
-pub struct Suspects {
+pub(crate) struct Suspects {
     /// The id and epoch of the broker on each connection.
     connections: SmallMap<ConnectionId, (i32, i64)>,
     suspects: SmallMap<i32, Suspect>,
@@ -45,14 +45,14 @@ struct Suspect {
 impl Suspects {
     /// Records that a broker's heartbeat or metadata fetch has arrived on `connection`. The broker
     /// is then no longer suspected of having failed.
-    pub fn heard(&mut self, connection: ConnectionId, broker: i32, epoch: i64) {
+    pub(crate) fn heard(&mut self, connection: ConnectionId, broker: i32, epoch: i64) {
         self.connections.insert(connection, (broker, epoch));
         self.suspects.remove(&broker);
     }
 
     /// Handles a closed connection. If a broker was using it, that broker is now suspected of
     /// having failed.
-    pub fn closed(&mut self, now: Instant, connection: ConnectionId) {
+    pub(crate) fn closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some((broker, epoch)) = self.connections.remove(&connection) {
             self.suspects.insert(broker, Suspect::new(now, epoch));
         }
@@ -60,7 +60,7 @@ impl Suspects {
 
     /// Marks brokers as possibly dead, so that the controller probes them. `brokers` yields pairs
     /// of broker id and broker epoch.
-    pub fn suspect(&mut self, now: Instant, brokers: impl Iterator<Item = (i32, i64)>) {
+    pub(crate) fn suspect(&mut self, now: Instant, brokers: impl Iterator<Item = (i32, i64)>) {
         for (broker, epoch) in brokers {
             self.suspects.insert(broker, Suspect::new(now, epoch));
         }
@@ -68,7 +68,7 @@ impl Suspects {
 
     /// Returns the brokers suspected of being down that are due for a probe, a connection attempt
     /// that tests whether they still run. Marks those probes as under way.
-    pub fn take_due(&mut self, now: Instant) -> Vec<i32> {
+    pub(crate) fn take_due(&mut self, now: Instant) -> Vec<i32> {
         let due = self
             .suspects
             .iter_mut()
@@ -83,7 +83,7 @@ impl Suspects {
     /// Records `look`, the result of probing a broker that is suspected to be down. Returns the
     /// broker's epoch once it counts as dead, because it refused connections twice or did not
     /// answer. If `may_pause` is set, silence is tolerated, since the process may only be paused.
-    pub fn looked(
+    pub(crate) fn looked(
         &mut self,
         now: Instant,
         broker: i32,
@@ -111,12 +111,12 @@ impl Suspects {
 
     /// Clears the controller's record of brokers' connections, and of which brokers it suspects
     /// have died. Call it when this node is not the active controller.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         *self = Self::default();
     }
 
     /// Returns when the controller next probes a broker that it suspects of having failed.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.suspects
             .values()
             .filter_map(|suspect| suspect.look_at)
@@ -139,7 +139,7 @@ impl Suspect {
 
 /// Chooses the endpoint at which to probe a broker, preferring the inter-broker listener. A
 /// loopback address is used only if the whole cluster is on this machine (`is_local`).
-pub fn endpoint<'a>(
+pub(crate) fn endpoint<'a>(
     broker: &'a BrokerRegistration,
     between_brokers: &str,
     is_local: bool,
@@ -171,12 +171,15 @@ mod tests {
     fn two_refusals_after_a_closed_connection_are_proof() {
         let mut suspects = Suspects::default();
         suspects.heard(HEARTBEATS, 7, 70);
-        assert_eq!(suspects.take_due(Instant(0)), [], "its connection stands");
+        assert!(
+            suspects.take_due(Instant(0)).is_empty(),
+            "its connection stands"
+        );
         suspects.closed(Instant(0), HEARTBEATS);
         assert_eq!(suspects.take_due(Instant(0)), [7]);
         assert_eq!(suspects.looked(Instant(0), 7, Look::Refused, true), None);
         let again = suspects.deadline().expect("a second look");
-        assert_eq!(suspects.take_due(Instant(0)), [], "not at once");
+        assert!(suspects.take_due(Instant(0)).is_empty(), "not at once");
         assert_eq!(suspects.take_due(again), [7]);
         assert_eq!(suspects.looked(again, 7, Look::Refused, true), Some(70));
         assert_eq!(suspects.deadline(), None);

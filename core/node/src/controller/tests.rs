@@ -10,6 +10,7 @@ mod features;
 mod harness;
 mod heartbeats;
 mod lifecycle;
+mod outages;
 mod partition_change;
 mod placing;
 mod reassignments;
@@ -19,17 +20,17 @@ mod topics;
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use ottla_base::ids::ConnectionId;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::producer_state::AppendOrigin;
-use ottla_log::record::{BatchView, Compressors};
 use ottla_log::{AppendBatch, Log, LogConfig, MemoryStore, OpenLog};
 use ottla_protocol::Str;
 use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_record::{BatchView, Compressors};
 
 use super::*;
 use crate::broker::{ConnectionEvent, Message};

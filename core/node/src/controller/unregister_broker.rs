@@ -11,7 +11,7 @@ use super::{ApiError, leadership};
 
 /// Handles UnregisterBroker, whether or not the broker still runs. Returns the records that take it
 /// out of the ISRs and remove its registration, and the response.
-pub fn unregister_broker(
+pub(crate) fn unregister_broker(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,
     request: &UnregisterBrokerRequest,

@@ -9,11 +9,11 @@ use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::alter_configs::MIN_INSYNC_REPLICAS;
 use super::cluster::Cluster;
 use crate::metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED,
 };
+use crate::metadata::following::MIN_INSYNC_REPLICAS;
 use crate::metadata::goals::Goals;
 use crate::metadata::{ConfigResourceType, MetadataImage, MetadataVersion, VersionRange};
 use crate::request::ApiError;
@@ -39,7 +39,7 @@ pub struct QuorumFacts {
 /// The changes that an UpdateFeatures request leads to: metadata records to append, and any
 /// `kraft.version` upgrade. The Raft quorum writes that upgrade itself.
 #[derive(Debug, Default)]
-pub struct FeatureChanges {
+pub(crate) struct FeatureChanges {
     /// The metadata records to append.
     pub records: Vec<MetadataRecord>,
     /// The `kraft.version` to upgrade the quorum to, if any.
@@ -48,7 +48,7 @@ pub struct FeatureChanges {
 
 /// Handles UpdateFeatures, applying all of the requested feature levels or none. Returns the
 /// changes to write and the response.
-pub fn update_features(
+pub(crate) fn update_features(
     cluster: Cluster<'_>,
     quorum: &QuorumFacts,
     request: &UpdateFeaturesRequest,

@@ -32,7 +32,7 @@ impl Producer {
 
     /// Returns the producer with its epoch raised by one.
     #[must_use]
-    pub fn bumped(self) -> Self {
+    pub(crate) fn bumped(self) -> Self {
         Self {
             epoch: self.epoch.saturating_add(1),
             ..self
@@ -211,7 +211,7 @@ impl<C: Coordinator> Decision<C> {
     /// Marks the decision as non-atomic, so that its records may be split over several batches. The
     /// state must remain valid if only the first few records get written.
     #[must_use]
-    pub fn divisible(self) -> Self {
+    pub(crate) fn divisible(self) -> Self {
         Self {
             is_atomic: false,
             ..self

@@ -35,7 +35,7 @@ impl<S: Clone> Replicated<S> {
 
     /// Returns the latest state, including uncommitted records, for replaying new records onto it.
     /// Call [`Replicated::appended`] after the last record of the write.
-    pub fn tip_mut(&mut self) -> &mut S {
+    pub(crate) fn tip_mut(&mut self) -> &mut S {
         &mut self.tip
     }
 
@@ -60,7 +60,7 @@ impl<S: Clone> Replicated<S> {
     }
 
     /// Returns the offset of the last write that is not committed.
-    pub fn last_pending(&self) -> Option<i64> {
+    pub(crate) fn last_pending(&self) -> Option<i64> {
         self.pending.back().map(|(offset, _)| *offset)
     }
 

@@ -184,14 +184,14 @@ impl<C: Coordinator> Runtime<C> {
 
     /// Returns since when the oldest held-back response has been waiting for its records to be
     /// committed; `None` if no response waits.
-    pub fn parked_since(&self) -> Option<Instant> {
+    pub(crate) fn parked_since(&self) -> Option<Instant> {
         self.parked.front().map(|parked| parked.since)
     }
 
     /// Takes the responses that have been waiting for a commit since the time `since` or earlier,
     /// so that the caller can time them out. Their records stay appended, and may still be
     /// committed.
-    pub fn take_parked_since(&mut self, since: Instant) -> Vec<(Token, C::Response)> {
+    pub(crate) fn take_parked_since(&mut self, since: Instant) -> Vec<(Token, C::Response)> {
         let mut taken = Vec::new();
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.since <= since) {
             taken.extend(parked.replies);
@@ -206,7 +206,7 @@ impl<C: Coordinator> Runtime<C> {
 
     /// Takes the oldest action that the coordinator has requested, such as writing transaction
     /// markers. Returns `None` until the records written before that action are committed.
-    pub fn take_action(&mut self) -> Option<Action> {
+    pub(crate) fn take_action(&mut self) -> Option<Action> {
         let state = &self.state;
         self.actions
             .pop_front_if(|(offset, _)| state.is_committed(*offset))
@@ -240,7 +240,7 @@ impl<C: Coordinator> Runtime<C> {
 
     /// Returns the coordinator, for changing its in-memory state on events that need no record,
     /// such as new metadata or a closed connection.
-    pub fn coordinator_mut(&mut self) -> &mut C {
+    pub(crate) fn coordinator_mut(&mut self) -> &mut C {
         &mut self.coordinator
     }
 

@@ -13,30 +13,30 @@ pub(crate) struct Timers<T> {
 
 impl<T: Clone + Ord> Timers<T> {
     /// Sets a timer, or moves it.
-    pub fn set(&mut self, timer: T, deadline: Instant) {
+    pub(crate) fn set(&mut self, timer: T, deadline: Instant) {
         if let Some(before) = self.deadlines.insert(timer.clone(), deadline) {
             self.queue.remove(&(before, timer.clone()));
         }
         self.queue.insert((deadline, timer));
     }
 
-    pub fn cancel(&mut self, timer: &T) {
+    pub(crate) fn cancel(&mut self, timer: &T) {
         if let Some(deadline) = self.deadlines.remove(timer) {
             self.queue.remove(&(deadline, timer.clone()));
         }
     }
 
-    pub fn is_set(&self, timer: &T) -> bool {
+    pub(crate) fn is_set(&self, timer: &T) -> bool {
         self.deadlines.contains_key(timer)
     }
 
     /// Returns the earliest deadline.
-    pub fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }
 
     /// Takes the earliest timer whose deadline has passed.
-    pub fn take_due(&mut self, now: Instant) -> Option<T> {
+    pub(crate) fn take_due(&mut self, now: Instant) -> Option<T> {
         if self.next()? > now {
             return None;
         }

@@ -113,11 +113,15 @@ pub(crate) type PatternAcls = RedBlackTreeMapSync<Str, AclsImage>;
 /// The ACLs by resource type, pattern type, name and principal, so that an authorization check
 /// reads only those that can apply.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, PatternAcls>>);
+pub(crate) struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, PatternAcls>>);
 
 impl AclIndex {
     /// Returns the ACLs that apply to a resource: by its name, by the wildcard, or by a prefix.
-    pub fn of<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+    pub(crate) fn of<'a>(
+        &'a self,
+        resource_type: i8,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a Acl> {
         self.patterns_of(resource_type, name)
             .flat_map(PatternAcls::values)
             .flat_map(AclsImage::values)

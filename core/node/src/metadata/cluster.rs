@@ -3,7 +3,7 @@
 use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::{Str, Uuid};
 
-use super::features::OTTLA_VERSION;
+use super::features::{OTTLA_VERSION, SYNCS, WAS_SYNCED};
 use super::topics::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::config::zookeeper;
 
@@ -54,7 +54,7 @@ pub struct BrokerRegistration {
     pub directories: Vec<Uuid>,
     /// Directories that take no new replicas (KIP-1066); `None` when its metadata version has no
     /// such list.
-    pub cordoned_directories: Option<Vec<Uuid>>,
+    pub(crate) cordoned_directories: Option<Vec<Uuid>>,
 }
 
 impl BrokerRegistration {
@@ -79,7 +79,7 @@ impl BrokerRegistration {
 
     /// Tells whether a replica in this directory can be served. A broker that lists no directories
     /// registered before KIP-858, and all its directories count as online.
-    pub fn has_online_directory(&self, directory: Uuid) -> bool {
+    pub(crate) fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {
             DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING => true,
             DIRECTORY_LOST => false,
@@ -89,8 +89,19 @@ impl BrokerRegistration {
 
     /// Tells whether the broker may freeze for seconds and then resume, as in a JVM's garbage
     /// collection. This is assumed of every broker that does not run Ottla.
-    pub fn may_pause(&self) -> bool {
+    pub(crate) fn may_pause(&self) -> bool {
         !self.features.contains_key(OTTLA_VERSION)
+    }
+
+    /// Tells whether the broker syncs records before it acknowledges them.
+    pub(crate) fn syncs(&self) -> bool {
+        self.features.contains_key(SYNCS)
+    }
+
+    /// Tells whether the broker has started with all that it had acknowledged, provided that its
+    /// disks are the ones that it last ran on, and no older copy.
+    pub(crate) fn was_synced(&self) -> bool {
+        self.features.contains_key(WAS_SYNCED)
     }
 
     /// Tells whether the broker may lead partitions and serve clients: it is neither fenced nor in
@@ -108,7 +119,7 @@ pub struct ControllerRegistration {
     /// A random id, new for each start of the controller.
     pub incarnation_id: Uuid,
     /// Whether the controller was ready for a migration from ZooKeeper.
-    pub zk_migration_ready: bool,
+    pub(crate) zk_migration_ready: bool,
     /// The controller's listeners.
     pub endpoints: Vec<Endpoint>,
     /// The supported levels of each feature.

@@ -4,34 +4,34 @@ use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_protocol::{Str, Uuid};
 
 use super::configs::{ConfigResource, ConfigResourceType};
-use super::{MetadataImage, MetadataRecord};
+use super::{MetadataImage, MetadataRecord, following};
 
 /// The topics, brokers and other entries that changed between two metadata images, without their
 /// new values. It may list an entry that ended up unchanged, but never misses a change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataDelta {
     /// Topics that are new.
-    pub topics_created: BTreeSet<Uuid>,
+    pub(crate) topics_created: BTreeSet<Uuid>,
     /// Topics that are gone, with the names they had.
-    pub topics_deleted: BTreeMap<Uuid, Str>,
+    pub(crate) topics_deleted: BTreeMap<Uuid, Str>,
     /// New and changed partitions of the topics that exist.
-    pub partitions_changed: BTreeMap<Uuid, BTreeSet<i32>>,
+    pub(crate) partitions_changed: BTreeMap<Uuid, BTreeSet<i32>>,
     /// Brokers registered, changed or gone.
     pub brokers_changed: BTreeSet<i32>,
     /// Controllers registered.
-    pub controllers_changed: BTreeSet<i32>,
+    pub(crate) controllers_changed: BTreeSet<i32>,
     /// Resources that had a configuration key set or removed.
-    pub configs_changed: BTreeSet<ConfigResource>,
+    pub(crate) configs_changed: BTreeSet<ConfigResource>,
     /// Whether finalized features changed.
-    pub features_changed: bool,
+    pub(crate) features_changed: bool,
     /// Whether client quotas changed.
-    pub client_quotas_changed: bool,
+    pub(crate) client_quotas_changed: bool,
     /// Whether ACLs changed.
-    pub acls_changed: bool,
+    pub(crate) acls_changed: bool,
     /// Whether SCRAM credentials changed.
-    pub scram_changed: bool,
+    pub(crate) scram_changed: bool,
     /// Whether delegation tokens changed.
-    pub delegation_tokens_changed: bool,
+    pub(crate) delegation_tokens_changed: bool,
 }
 
 impl MetadataDelta {
@@ -48,7 +48,7 @@ impl MetadataDelta {
                 .into_map(),
             brokers_changed: image.cluster.brokers.keys().copied().into_set(),
             controllers_changed: image.cluster.controllers.keys().copied().into_set(),
-            configs_changed: image.configs.resources.keys().cloned().into_set(),
+            configs_changed: configured(image).into_set(),
             features_changed: true,
             client_quotas_changed: true,
             acls_changed: true,
@@ -59,7 +59,7 @@ impl MetadataDelta {
 
     /// Returns the delta for replacing the whole image `before` with `after`. Everything in `after`
     /// counts as new. Entries found only in `before` count as deleted or changed.
-    pub fn replacing(before: &MetadataImage, after: &MetadataImage) -> Self {
+    pub(crate) fn replacing(before: &MetadataImage, after: &MetadataImage) -> Self {
         let mut delta = Self::everything(after);
         let gone = before
             .topics
@@ -71,9 +71,7 @@ impl MetadataDelta {
         delta
             .controllers_changed
             .extend(before.cluster.controllers.keys());
-        delta
-            .configs_changed
-            .extend(before.configs.resources.keys().cloned());
+        delta.configs_changed.extend(configured(before));
         delta
     }
 
@@ -107,7 +105,7 @@ impl MetadataDelta {
     }
 
     /// Tells whether any configuration of this topic changed.
-    pub fn topic_configs_changed(&self, name: &str) -> bool {
+    pub(crate) fn topic_configs_changed(&self, name: &str) -> bool {
         self.configs_changed
             .contains(&ConfigResource::new(ConfigResourceType::Topic, name))
     }
@@ -168,7 +166,9 @@ impl MetadataDelta {
                     kind: record.resource_type,
                     name: record.resource_name.clone(),
                 };
-                self.configs_changed.insert(resource);
+                if resource != following::resource() {
+                    self.configs_changed.insert(resource);
+                }
             }
             MetadataRecord::FeatureLevel(_) => self.features_changed = true,
             MetadataRecord::ClientQuota(_) => self.client_quotas_changed = true,
@@ -198,4 +198,10 @@ impl MetadataDelta {
             .or_default()
             .insert(partition);
     }
+}
+
+/// Lists the resources that have settings which brokers act on.
+fn configured(image: &MetadataImage) -> impl Iterator<Item = ConfigResource> {
+    let resources = image.configs.resources.keys().cloned();
+    resources.filter(|resource| *resource != following::resource())
 }

@@ -9,22 +9,28 @@ use super::MetadataVersion;
 pub const METADATA_VERSION: &str = "metadata.version";
 /// `kraft.version`, finalized by control records of the quorum and not by metadata records
 /// (KIP-853).
-pub const KRAFT_VERSION: &str = "kraft.version";
+pub(crate) const KRAFT_VERSION: &str = "kraft.version";
 /// `transaction.version`: level 1 has tagged fields in `__transaction_state`, level 2 an epoch for
 /// each transaction (KIP-890).
-pub const TRANSACTION_VERSION: &str = "transaction.version";
+pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 /// Consumer groups (KIP-848).
-pub const GROUP_VERSION: &str = "group.version";
+pub(crate) const GROUP_VERSION: &str = "group.version";
 /// Share groups (KIP-932); 2 has their dead letters (KIP-1191).
-pub const SHARE_VERSION: &str = "share.version";
+pub(crate) const SHARE_VERSION: &str = "share.version";
 /// Streams groups (KIP-1071).
-pub const STREAMS_VERSION: &str = "streams.version";
+pub(crate) const STREAMS_VERSION: &str = "streams.version";
 
 /// The feature that only Ottla brokers register. It tells the controller that the broker does not
 /// pause as a JVM may.
-pub const OTTLA_VERSION: &str = "ottla.version";
+pub(crate) const OTTLA_VERSION: &str = "ottla.version";
+
+/// The feature of a broker that syncs records before it acknowledges them.
+pub(crate) const SYNCS: &str = "ottla.log.syncs.v1";
+
+/// The feature that the controller adds to a registration if the broker's last run had [`SYNCS`].
+pub(crate) const WAS_SYNCED: &str = "ottla.log.was.synced.v1";
 
 /// A node registers a feature whose name is this prefix and its software's version. Its only level
 /// is 0, so Apache Kafka and earlier releases store it and pay it no attention.
@@ -111,7 +117,7 @@ impl FeaturesImage {
     }
 
     /// Tells whether eligible leader replicas are enabled (KIP-966).
-    pub fn has_eligible_leader_replicas(&self) -> bool {
+    pub(crate) fn has_eligible_leader_replicas(&self) -> bool {
         self.level(ELIGIBLE_LEADER_REPLICAS_VERSION) >= 1
     }
 }

@@ -33,7 +33,7 @@ pub struct Goals {
     /// The nodes that are leaving or have left.
     pub removed: Vec<i32>,
     /// The replication factors that topics have yet to reach.
-    pub factors: Vec<(Uuid, usize)>,
+    pub(crate) factors: Vec<(Uuid, usize)>,
 }
 
 impl Goals {

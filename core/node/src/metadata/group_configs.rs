@@ -12,7 +12,7 @@ use crate::config::{self, BrokerConfig, FromValue, Scope, UpdateMode, Value};
 /// A view of one group's effective settings, which come from the dynamic configuration in the
 /// metadata and from the broker's own configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct GroupSettings<'a> {
+pub(crate) struct GroupSettings<'a> {
     /// The broker's configuration at its start.
     pub broker: &'a BrokerConfig,
     /// The metadata, which holds the dynamic settings.
@@ -25,7 +25,7 @@ impl GroupSettings<'_> {
     /// Returns the group's integer setting `{family}.{name}`, where `family` is `consumer`, `share`
     /// or `streams`. The group's own value is clamped to the broker's bounds. Without one, the
     /// broker's default applies.
-    pub fn number(&self, family: &str, name: &str) -> i32 {
+    pub(crate) fn number(&self, family: &str, name: &str) -> i32 {
         let of_broker = |prefix, name| {
             i32::from_value(self.broker_value(&format!("group.{family}.{prefix}{name}")))
         };
@@ -84,15 +84,15 @@ pub struct ShareGroupConfig {
     /// `share.delivery.count.limit`
     pub delivery_count_limit: i32,
     /// The group names a dead-letter topic, and `share.version` allows it.
-    pub has_dead_letters: bool,
+    pub(crate) has_dead_letters: bool,
     /// `share.isolation.level` is `read_committed`.
     pub is_read_committed: bool,
     /// `share.partition.max.record.locks`
-    pub partition_max_record_locks: i32,
+    pub(crate) partition_max_record_locks: i32,
     /// `share.record.lock.duration.ms`
-    pub record_lock_duration_ms: i32,
+    pub(crate) record_lock_duration_ms: i32,
     /// `share.renew.acknowledge.enable`
-    pub renew_acknowledge_enable: bool,
+    pub(crate) renew_acknowledge_enable: bool,
 }
 
 /// The position at which a share group starts to read a partition that it has not read before.

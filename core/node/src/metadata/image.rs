@@ -33,7 +33,7 @@ pub struct MetadataImage {
     /// Access control entries.
     pub acls: AclsImage,
     /// The access control entries, indexed by resource.
-    pub acl_index: AclIndex,
+    pub(crate) acl_index: AclIndex,
     /// SCRAM credentials.
     pub scram: ScramImage,
     pub delegation_tokens: DelegationTokensImage,
@@ -84,7 +84,7 @@ impl MetadataImage {
     }
 
     /// Returns the lowest id of an unfenced broker, or −1.
-    pub fn first_unfenced_id(&self) -> i32 {
+    pub(crate) fn first_unfenced_id(&self) -> i32 {
         self.unfenced_brokers()
             .next()
             .map_or(-1, |broker| broker.id)
@@ -122,7 +122,7 @@ impl MetadataImage {
     }
 
     /// Returns the dynamic configuration of one broker.
-    pub fn broker_configs(&self, id: i32) -> BTreeMap<Str, Str> {
+    pub(crate) fn broker_configs(&self, id: i32) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(
             ConfigResourceType::Broker,
             id.to_string(),

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod configs;
 pub mod delta;
 pub mod features;
+pub(crate) mod following;
 pub mod goals;
 pub mod group_configs;
 pub mod image;
@@ -27,15 +28,15 @@ pub mod version;
 
 use std::sync::Arc;
 
-pub use cluster::{BrokerRegistration, ControllerRegistration, Endpoint, VersionRange};
+pub use cluster::{BrokerRegistration, Endpoint, VersionRange};
 pub use configs::{ConfigResource, ConfigResourceType};
 pub use delta::MetadataDelta;
-pub use features::FeaturesImage;
+pub(crate) use features::FeaturesImage;
 pub use image::MetadataImage;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 pub use ottla_protocol::records::MetadataRecord;
-pub use replay::ReplayError;
+pub(crate) use replay::ReplayError;
 pub use state::MetadataState;
 pub use topics::{PartitionRegistration, TopicImage};
 pub use version::MetadataVersion;

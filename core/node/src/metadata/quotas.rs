@@ -139,7 +139,7 @@ impl ClientQuotasImage {
     }
 
     /// Returns how many connections an address may open per second; `None` if unlimited.
-    pub fn connection_rate(&self, host: IpAddr) -> Option<i32> {
+    pub(crate) fn connection_rate(&self, host: IpAddr) -> Option<i32> {
         if self.hosts == 0 {
             return None;
         }

@@ -26,13 +26,13 @@ pub(crate) struct RecoveryOutcome {
     /// The offsets of the metadata log that may have had records which are lost.
     pub skipped: Range<i64>,
     /// The nodes that were given up. They may join again with empty disks.
-    pub retired: Vec<i32>,
+    pub(crate) retired: Vec<i32>,
 }
 
 impl RecoveryOutcome {
     /// Reads the outcome of the last `ottla recover` from the cluster's settings; `None` if there
     /// is none or it is malformed.
-    pub fn of(image: &MetadataImage) -> Option<Self> {
+    pub(crate) fn of(image: &MetadataImage) -> Option<Self> {
         let mut fields = goals::setting(image, KEY)?.split(',');
         let epoch = fields.next()?.parse().ok()?;
         let skipped_start = fields.next()?.parse().ok()?;
@@ -46,7 +46,7 @@ impl RecoveryOutcome {
 
     /// Builds the metadata record that stores this outcome of `ottla recover` as a cluster setting;
     /// `None` if it is stored already.
-    pub fn record(&self, image: &MetadataImage) -> Option<MetadataRecord> {
+    pub(crate) fn record(&self, image: &MetadataImage) -> Option<MetadataRecord> {
         let fields = [self.epoch.into(), self.skipped.start, self.skipped.end];
         let fields = fields
             .into_iter()

@@ -1,6 +1,6 @@
 //! SCRAM credentials (KIP-900).
 
-pub use ottla_auth::scram::ScramCredential;
+pub(crate) use ottla_auth::scram::ScramCredential;
 use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::Str;
 

@@ -35,7 +35,7 @@ impl MetadataState {
 
     /// Tells whether a metadata transaction is open. A newly elected controller aborts such a
     /// transaction.
-    pub fn in_transaction(&self) -> bool {
+    pub(crate) fn in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 

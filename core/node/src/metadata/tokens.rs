@@ -19,7 +19,7 @@ pub struct DelegationToken {
     /// The latest expiry that a renewal can set, in ms since the epoch.
     pub max_timestamp: i64,
     /// The time of expiry, in ms since the epoch.
-    pub expiration_timestamp: i64,
+    pub(crate) expiration_timestamp: i64,
 }
 
 impl DelegationToken {

@@ -4,19 +4,21 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::metadata::{PartitionChangeRecord, PartitionRecord};
 use ottla_protocol::{Str, Uuid};
 
+use super::BrokerRegistration;
+
 /// The value of `PartitionChangeRecord.leader` that keeps the leader.
-pub const NO_LEADER_CHANGE: i32 = -2;
+pub(crate) const NO_LEADER_CHANGE: i32 = -2;
 /// The leader id of a partition without a leader.
 pub const NO_LEADER: i32 = -1;
 /// A replica not yet assigned to a log directory (KIP-858).
-pub const DIRECTORY_UNASSIGNED: Uuid = reserved_directory(1);
+pub(crate) const DIRECTORY_UNASSIGNED: Uuid = reserved_directory(1);
 /// A replica whose log directory is offline.
-pub const DIRECTORY_LOST: Uuid = reserved_directory(2);
+pub(crate) const DIRECTORY_LOST: Uuid = reserved_directory(2);
 /// A replica from before log directories had ids.
-pub const DIRECTORY_MIGRATING: Uuid = reserved_directory(0);
+pub(crate) const DIRECTORY_MIGRATING: Uuid = reserved_directory(0);
 
 /// Tells whether a directory id is one of the first hundred, which are reserved.
-pub fn is_reserved_directory(id: Uuid) -> bool {
+pub(crate) fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }
 
@@ -49,7 +51,8 @@ pub struct PartitionRegistration {
     pub partition_epoch: i32,
     /// Eligible leader replicas outside the ISR (KIP-966).
     pub elr: Vec<i32>,
-    /// The last replicas to leave the ISR and the ELR.
+    /// The last leader of a leaderless partition, and the replicas that an unclean shutdown has
+    /// taken out of the ELR.
     pub last_known_elr: Vec<i32>,
 }
 
@@ -83,6 +86,17 @@ impl PartitionRegistration {
     /// is an eligible leader replica (KIP-966).
     pub(crate) fn is_electable(&self, broker: i32) -> bool {
         self.isr.contains(&broker) || self.elr.contains(&broker)
+    }
+
+    /// Tells whether the partition has no leader, and `broker` is to compare its log with the other
+    /// replicas and to propose one. It had synced every committed record before its last start.
+    pub(crate) fn is_compared_by(&self, broker: &BrokerRegistration) -> bool {
+        self.leader == NO_LEADER
+            && self.isr.is_empty()
+            && self.replicas.len() > 1
+            && self.last_known_elr.contains(&broker.id)
+            && !self.elr.contains(&broker.id)
+            && broker.was_synced()
     }
 
     /// Returns the directory of a broker's replica; `None` if it has no replica, or the directory
@@ -132,7 +146,7 @@ impl PartitionRegistration {
     }
 
     /// Tells whether the preferred replica leads.
-    pub fn has_preferred_leader(&self) -> bool {
+    pub(crate) fn has_preferred_leader(&self) -> bool {
         self.replicas.first() == Some(&self.leader)
     }
 

@@ -43,7 +43,7 @@ pub fn releases() -> impl DoubleEndedIterator<Item = (i16, &'static str)> {
 
 impl MetadataVersion {
     /// The lowest level that Kafka 4.4 runs with.
-    pub const MINIMUM: Self = Self(7);
+    pub(crate) const MINIMUM: Self = Self(7);
     /// 4.4-IV2, what Kafka 4.4 formats with.
     pub const LATEST: Self = Self(33);
     /// 4.3-IV0, the highest level of Apache Kafka 4.3 and of Ottla's earlier releases.
@@ -53,7 +53,7 @@ impl MetadataVersion {
 
     /// Converts a `metadata.version` feature level to a version. Returns `None` if Kafka 4.4 does
     /// not support that level.
-    pub fn from_level(level: i16) -> Option<Self> {
+    pub(crate) fn from_level(level: i16) -> Option<Self> {
         (Self::MINIMUM.0..=Self::LATEST.0)
             .contains(&level)
             .then_some(Self(level))
@@ -80,7 +80,7 @@ impl MetadataVersion {
     }
 
     /// Returns the schema version of `RegisterBrokerRecord` to write under this `metadata.version`.
-    pub fn register_broker_record(self) -> i16 {
+    pub(crate) fn register_broker_record(self) -> i16 {
         match self.0 {
             30.. => 4,
             17.. => 3,
@@ -90,7 +90,7 @@ impl MetadataVersion {
     }
 
     /// Returns the version at which `PartitionRecord` and `PartitionChangeRecord` are written.
-    pub fn partition_record(self) -> i16 {
+    pub(crate) fn partition_record(self) -> i16 {
         match self.0 {
             23.. => 2,
             17.. => 1,
@@ -100,17 +100,17 @@ impl MetadataVersion {
 
     /// Tells whether shrinking the ISR must raise the leader epoch, as brokers of older metadata
     /// versions expect (KAFKA-15021).
-    pub fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
+    pub(crate) fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
         self.0 < 12
     }
 
     /// Tells whether brokers register log directories (KIP-858).
-    pub fn has_directories(self) -> bool {
+    pub(crate) fn has_directories(self) -> bool {
         self.0 >= 17
     }
 
     /// Tells whether brokers register cordoned log directories (KIP-1066).
-    pub fn has_cordoned_directories(self) -> bool {
+    pub(crate) fn has_cordoned_directories(self) -> bool {
         self.0 >= 30
     }
 
@@ -125,12 +125,12 @@ impl MetadataVersion {
     }
 
     /// Tells whether delegation tokens may be written (KIP-900).
-    pub fn has_delegation_tokens(self) -> bool {
+    pub(crate) fn has_delegation_tokens(self) -> bool {
         self.0 >= 14
     }
 
     /// Tells whether controllers register (KIP-919).
-    pub fn has_controller_registrations(self) -> bool {
+    pub(crate) fn has_controller_registrations(self) -> bool {
         self.0 >= 15
     }
 

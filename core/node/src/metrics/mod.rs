@@ -12,7 +12,8 @@ pub mod producers;
 mod requests;
 
 pub use exposition::{CONTENT_TYPE, Facts, exposition};
-pub use old_clients::{OldClient, OldClients};
+pub use old_clients::OldClient;
+pub(crate) use old_clients::OldClients;
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Str;
@@ -45,7 +46,7 @@ pub struct Meters {
 /// Counters of the requests, errors and bytes of one kind of remote store operation: copies,
 /// fetches or deletions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RemoteRequests {
+pub(crate) struct RemoteRequests {
     requests: u64,
     errors: u64,
     bytes: u64,
@@ -87,19 +88,19 @@ pub struct MeasuredReplica {
     pub end_offset: i64,
     pub is_leader: bool,
     /// Whether the replica leads, and not all replicas are in sync.
-    pub is_under_replicated: bool,
+    pub(crate) is_under_replicated: bool,
     /// Whether the replica leads, and fewer replicas are in sync than `min.insync.replicas`.
-    pub is_under_min_isr: bool,
+    pub(crate) is_under_min_isr: bool,
     /// Whether the replica leads, and one in-sync replica fewer would be below
     /// `min.insync.replicas`.
-    pub is_at_min_isr: bool,
+    pub(crate) is_at_min_isr: bool,
     /// Whether the replica is offline because its storage failed.
     pub has_failed: bool,
     pub is_damaged: bool,
     /// Whether the replica has damaged records that no other replica can supply.
     pub has_lost_records: bool,
     /// Expired tombstones and markers that the cleaner keeps for another replica.
-    pub held_back_records: u64,
+    pub(crate) held_back_records: u64,
     /// The partition's replicas and those in sync; both 0 unless this one leads.
     pub replicas: usize,
     pub in_sync: usize,
@@ -122,14 +123,14 @@ pub struct Measured {
     /// Groups that the shard coordinates.
     pub groups: usize,
     /// Fetches that wait for records.
-    pub delayed_fetches: usize,
+    pub(crate) delayed_fetches: usize,
     /// Acknowledgements that wait for replicas or the disk.
-    pub delayed_produces: usize,
+    pub(crate) delayed_produces: usize,
     /// Log directories of the node that are offline.
     pub offline_log_dirs: usize,
     /// The tiered storage metrics of each tiered replica, with its topic.
     pub remote: Vec<(Str, RemoteMeters)>,
-    pub remote_cache_bytes: u64,
+    pub(crate) remote_cache_bytes: u64,
     /// The causes of the shard's problems.
     pub problems: Vec<&'static str>,
     pub(crate) producers: MeasuredProducers,
@@ -142,13 +143,13 @@ pub(crate) struct MeasuredProducers {
     /// The producer ids, counted once for each replica that knows them.
     pub ids: usize,
     /// The partitions led here with a transaction that no coordinator would have left open.
-    pub late_partitions: usize,
+    pub(crate) late_partitions: usize,
 }
 
 /// The worst values among a shard's compacted replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CleanerBacklog {
-    pub dirty_percent: i64,
+    pub(crate) dirty_percent: i64,
     /// The time by which `max.compaction.lag.ms` is exceeded.
     pub delay_ms: i64,
 }

@@ -19,13 +19,13 @@ pub struct Answered {
 }
 
 /// The upper bounds of the latency histogram's buckets, in µs. Prometheus gets them in seconds.
-pub const BOUNDS_US: [u64; 11] = [
+pub(crate) const BOUNDS_US: [u64; 11] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 100_000, 500_000, 1_000_000,
 ];
 
 /// The count, latency histogram and size of one API's requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RequestMeter {
+pub(crate) struct RequestMeter {
     /// The number of requests in each bucket of [`BOUNDS_US`], not cumulative.
     pub classes: [u64; BOUNDS_US.len()],
     /// The number of requests.
@@ -70,9 +70,9 @@ impl ProduceStage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestMeters {
     /// The metrics by API.
-    pub by_api: BTreeMap<ApiKey, RequestMeter>,
+    pub(crate) by_api: BTreeMap<ApiKey, RequestMeter>,
     /// The number of requests by API and version.
-    pub by_version: BTreeMap<(ApiKey, i16), u64>,
+    pub(crate) by_version: BTreeMap<(ApiKey, i16), u64>,
     pub(super) by_produce_stage: BTreeMap<ProduceStage, RequestMeter>,
 }
 

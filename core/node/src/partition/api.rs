@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use ottla_base::ids::{LogDirId, TopicIdPartition};
 use ottla_log::LogStore;
-use ottla_log::record::EndTxnMarker;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::EndTxnMarker;
 
 use crate::partition::share::{Acquired, Appetite};
 use crate::request::ApiError;
@@ -171,6 +171,9 @@ pub struct PeerRecords {
     /// The producer id and the first offset of each aborted transaction among the records.
     pub(crate) aborted: Vec<(i64, i64)>,
     pub(crate) high_watermark: i64,
+    pub(crate) log_start_offset: i64,
+    /// The highest leader epoch up to the one that the fetch named, and its end offset.
+    pub(crate) epoch_end: Option<(i32, i64)>,
     /// The offset below which that replica is compacted. It travels in the place of the last stable
     /// offset, so a broker that does not know such readers tells how far it has replicated.
     pub(crate) cleaned_offset: i64,
@@ -222,7 +225,7 @@ pub struct ProducePart {
     /// The batch as the client sent it.
     pub records: Bytes,
     /// The result of scanning the records, if the shell has already done that.
-    pub walk: Option<ottla_log::record::Walk>,
+    pub walk: Option<ottla_record::Walk>,
 }
 
 /// The result of a successful append of a produced batch.

@@ -1,6 +1,6 @@
 //! Compaction of a partition's log, as the shard's cleaner asks for it.
 
-use ottla_base::trace::TraceEvent;
+use crate::trace::TraceEvent;
 use ottla_log::cleaner::{CleanerLimits, Cleaning, LogToClean, Step};
 use ottla_log::{LogError, LogStore, StoreError};
 
@@ -76,7 +76,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Starts a compaction, which [`Partition::step_cleaning`] then advances. `hash_key` is a
     /// random seed for hashing record keys.
-    pub fn start_cleaning(
+    pub(crate) fn start_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         to_clean: &LogToClean,
@@ -96,7 +96,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Runs the next step of a compaction. An error abandons the compaction.
-    pub fn step_cleaning(
+    pub(crate) fn step_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         cleaning: &mut Cleaning<S>,
@@ -127,7 +127,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Removes the files of an unfinished compaction. Any that cannot be removed now are removed
     /// when the log is next opened.
-    pub fn abandon_cleaning(
+    pub(crate) fn abandon_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         cleaning: &mut Cleaning<S>,
@@ -139,7 +139,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Applies retention after a compaction, deleting the segments that have expired or lie below
     /// the log start offset.
-    pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
+    pub(crate) fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         if self.failure.is_none() {
             self.delete_old_segments(cx);
         }

@@ -15,9 +15,9 @@
 //! truncates to its own high watermark. It does so too if its log has no epochs.
 
 use bytes::Bytes;
-use ottla_base::planted::Mutation;
 use ottla_log::file_names::stray_dir;
 use ottla_log::{LogError, LogStore};
+use ottla_planted::Mutation;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Partition, Role};
@@ -39,7 +39,7 @@ pub struct LeaderData {
     /// The leader's first offset.
     pub log_start_offset: i64,
     /// The diverging epoch and its end offset on the leader, if the logs diverge.
-    pub diverging: Option<(i32, i64)>,
+    pub(crate) diverging: Option<(i32, i64)>,
 }
 
 /// A follower's next step after applying a fetch response: keep fetching, retry later, or stop
@@ -58,7 +58,7 @@ pub enum Followed {
 impl<S: LogStore> Partition<S> {
     /// Makes this replica a follower, unless the metadata is stale. Returns true if a new leader
     /// epoch begins.
-    pub fn become_follower(
+    pub(crate) fn become_follower(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         registration: &PartitionRegistration,
@@ -99,7 +99,8 @@ impl<S: LogStore> Partition<S> {
 
     /// Tells whether the follower's next fetch has to wait for a sync of its appends or truncation.
     pub(crate) fn awaits_sync(&self) -> bool {
-        self.unsynced().is_some() || self.log.has_unsynced_truncation()
+        self.unsynced().is_some() && !self.is_planted(Mutation::FollowerAcknowledgesUnsynced)
+            || self.log.has_unsynced_truncation()
     }
 
     /// Tells whether the replica will truncate a part of its log as soon as it knows a leader.
@@ -110,7 +111,7 @@ impl<S: LogStore> Partition<S> {
     /// Returns the position of the follower's next fetch, or `None` if it is not following, has
     /// failed or has a full disk. It is also `None` while a required sync is pending, because a
     /// fetch acknowledges all records below its offset.
-    pub fn fetch_position(&self) -> Option<FetchPosition> {
+    pub(crate) fn fetch_position(&self) -> Option<FetchPosition> {
         let is_following = matches!(self.role, Role::Follower) && self.check_writable().is_ok();
         if !is_following || self.awaits_sync() {
             return None;
@@ -329,7 +330,11 @@ impl<S: LogStore> Partition<S> {
 
     /// Empties the log and restarts it at `offset`, the leader's log start offset. Returns false if
     /// an error has made the replica fail.
-    pub fn start_at(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, offset: i64) -> bool {
+    pub(crate) fn start_at(
+        &mut self,
+        cx: &mut Cx<'_, S, impl PartitionMessage>,
+        offset: i64,
+    ) -> bool {
         if self.log.size() > 0 {
             let sentence = format!(
                 "{}: emptying the log, because it ends at offset {} and the leader's starts at {offset}",

@@ -137,7 +137,13 @@ impl<S: LogStore> Partition<S> {
         let Some(journaling) = self.journaling.as_mut() else {
             return false;
         };
-        journaling.durable = reached;
+        // The sync of a segment may overtake the journal's sync of an earlier append.
+        let (offset, generation) = reached;
+        if generation == self.log.generation()
+            && (journaling.durable.1 != generation || journaling.durable.0 < offset)
+        {
+            journaling.durable = reached;
+        }
         self.commit(cx)
     }
 

@@ -92,7 +92,7 @@ pub struct FollowerFetch {
     /// The follower's log start offset.
     pub log_start_offset: i64,
     /// The leader's current log end offset.
-    pub leader_end_offset: i64,
+    pub(crate) leader_end_offset: i64,
 }
 
 impl Leadership {
@@ -126,7 +126,7 @@ impl Leadership {
 
     /// Replaces the leader's ISR with `isr` from the cluster metadata, and drops any ISR change
     /// that the leader has proposed.
-    pub fn overrule(&mut self, isr: &[i32]) {
+    pub(crate) fn overrule(&mut self, isr: &[i32]) {
         self.isr = isr.to_vec();
         self.change = None;
         self.proposal = None;
@@ -165,7 +165,7 @@ impl Leadership {
     }
 
     /// Starts a new leader epoch under the same leader.
-    pub fn begin_epoch(&mut self, now: Instant, start_offset: i64) {
+    pub(crate) fn begin_epoch(&mut self, now: Instant, start_offset: i64) {
         self.epoch_start_offset = start_offset;
         for follower in &mut self.followers {
             let is_in_sync = self.isr.contains(&follower.broker);
@@ -223,7 +223,7 @@ impl Leadership {
 
     /// Tells whether the ISR is smaller than `min.insync.replicas`, capped at the replication
     /// factor.
-    pub fn is_under_min_isr(&self, min_insync_replicas: i32) -> bool {
+    pub(crate) fn is_under_min_isr(&self, min_insync_replicas: i32) -> bool {
         self.isr.len() < self.effective_min_isr(min_insync_replicas)
     }
 
@@ -235,7 +235,7 @@ impl Leadership {
     }
 
     /// Tells whether the ISR is exactly at its minimum size.
-    pub fn is_at_min_isr(&self, min_insync_replicas: i32) -> bool {
+    pub(crate) fn is_at_min_isr(&self, min_insync_replicas: i32) -> bool {
         self.isr.len() == self.effective_min_isr(min_insync_replicas)
     }
 
@@ -279,7 +279,7 @@ impl Leadership {
     }
 
     /// Tells whether `broker` is assigned to the partition as a follower.
-    pub fn has_follower(&self, broker: i32) -> bool {
+    pub(crate) fn has_follower(&self, broker: i32) -> bool {
         self.follower(broker).is_some()
     }
 
@@ -327,7 +327,12 @@ impl Leadership {
 
     /// Proposes adding a follower to the ISR, if it has reached the high watermark and the start of
     /// the leader epoch.
-    pub fn maybe_expand(&mut self, context: ProposalContext, broker: i32, high_watermark: i64) {
+    pub(crate) fn maybe_expand(
+        &mut self,
+        context: ProposalContext,
+        broker: i32,
+        high_watermark: i64,
+    ) {
         let Some(follower) = self.follower(broker) else {
             return;
         };
@@ -346,7 +351,12 @@ impl Leadership {
 
     /// Proposes removing from the ISR the followers that have not caught up for
     /// `replica.lag.time.max.ms`.
-    pub fn maybe_shrink(&mut self, now: Instant, context: ProposalContext, log_end_offset: i64) {
+    pub(crate) fn maybe_shrink(
+        &mut self,
+        now: Instant,
+        context: ProposalContext,
+        log_end_offset: i64,
+    ) {
         let is_in_sync = |broker: &i32| {
             let is_caught_up = |follower: &Follower| {
                 follower.is_caught_up(now, log_end_offset, self.lag_time_max_ms)
@@ -363,7 +373,7 @@ impl Leadership {
 
     /// Shrinks the ISR without waiting for the controller. This is a deliberate bug, which the
     /// simulator enables to test its own checks.
-    pub fn shrink_alone(&mut self) {
+    pub(crate) fn shrink_alone(&mut self) {
         if let Some(PendingIsrChange {
             joining: None,
             proposal,
@@ -407,7 +417,7 @@ impl Leadership {
     }
 
     /// Takes the ISR change to send to the controller.
-    pub fn take_proposal(&mut self) -> Option<IsrProposal> {
+    pub(crate) fn take_proposal(&mut self) -> Option<IsrProposal> {
         self.proposal.take()
     }
 
@@ -462,7 +472,7 @@ impl Leadership {
     /// Returns the follower that a consumer should read from, as `RackAwareReplicaSelector` chooses
     /// it (KIP-392): the most advanced in-sync one in its rack that has the offset. `None` means
     /// the leader: it is in the rack, or no follower qualifies.
-    pub fn preferred_read_replica(
+    pub(crate) fn preferred_read_replica(
         &self,
         now: Instant,
         fetch_offset: i64,
@@ -500,7 +510,7 @@ impl Leadership {
 
 /// The partition and the epochs that an ISR proposal carries.
 #[derive(Clone, Copy, Debug)]
-pub struct ProposalContext {
+pub(crate) struct ProposalContext {
     pub partition: TopicIdPartition,
     /// The partition's current leader epoch.
     pub leader_epoch: i32,

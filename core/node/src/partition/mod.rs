@@ -2,6 +2,7 @@
 
 pub mod api;
 mod cleaning;
+pub(crate) mod comparison;
 mod follower;
 mod journaling;
 mod leader;
@@ -19,22 +20,25 @@ mod trusted;
 
 use std::sync::Arc;
 
-pub use cleaning::NotCleaned;
-pub use follower::{Followed, LeaderData};
+use crate::trace::TraceEvent;
+pub(crate) use cleaning::NotCleaned;
+pub(crate) use follower::{Followed, LeaderData};
 use journaling::Journaling;
-pub use leader::{Follower, FollowerFetch, Leadership, ProposalContext};
+pub use leader::Follower;
+pub(crate) use leader::{FollowerFetch, Leadership, ProposalContext};
 pub use moving::{Moved, Moving};
-pub use opening::{Opening, dir, rename_for_deletion};
+pub use opening::dir;
+pub(crate) use opening::{Opening, rename_for_deletion};
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
+use ottla_log::file_names::{LOG_SUFFIX, with_offset};
 use ottla_log::producer_state::Marker;
-use ottla_log::record::{BatchRules, Compression, CompressionType, TimestampType};
 use ottla_log::{
     FetchIsolation, FlushPlan, Log, LogConfig, LogError, LogStore, ReadHint, StoreError,
 };
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::ErrorCode;
+use ottla_record::{BatchRules, Compression, CompressionType, TimestampType};
 use peer_cleaning::PeerCleaning;
 pub(crate) use repair::RepairAction;
 use repair::RepairState;
@@ -52,7 +56,7 @@ use crate::remote::METADATA_TOPIC;
 
 /// A data record or a transaction marker that is read while a partition's log is replayed.
 #[derive(Clone, Copy, Debug)]
-pub enum LogRecord<'a> {
+pub(crate) enum LogRecord<'a> {
     /// A record of a client or coordinator.
     Data {
         key: Option<&'a [u8]>,
@@ -98,6 +102,8 @@ pub struct Partition<S: LogStore> {
     /// The offset from which records may be missing or stale. The replica truncates to it once it
     /// follows a leader.
     doubtful_from: Option<i64>,
+    /// Whether the doubt is that the records may be those of a deleted topic.
+    is_unidentified: bool,
     /// The position at which the last sequential read ended.
     hint: Option<ReadHint>,
     trusted: TrustedOffsets,
@@ -106,6 +112,8 @@ pub struct Partition<S: LogStore> {
     journaling: Option<Box<Journaling>>,
     /// The log start offset as of the last completed sync.
     durable_start: i64,
+    /// The log directory's modification time when the replica's folder was last seen.
+    directory_time: Option<i64>,
     /// Whether the log directory accepts writes.
     has_room: bool,
     /// The reason why the replica has failed; `None` while it serves.
@@ -267,8 +275,24 @@ impl<S: LogStore> Partition<S> {
         self.failure.as_deref()
     }
 
+    /// Notes the log directory's modification time. Returns true if it has changed for a replica
+    /// that serves.
+    pub(crate) fn note_directory_time(&mut self, time: Option<i64>) -> bool {
+        std::mem::replace(&mut self.directory_time, time) != time && self.failure.is_none()
+    }
+
+    /// Tells whether the newest segment, or the folder of an empty log, is gone from its place.
+    pub(crate) fn lacks_files(&self, store: &S) -> bool {
+        let dir = self.log.dir();
+        let path = match self.log.segments().last() {
+            Some(newest) => format!("{dir}/{}", with_offset(newest.base_offset, LOG_SUFFIX)),
+            None => dir.to_owned(),
+        };
+        store.modified_ms(&path).is_none()
+    }
+
     /// Applies a new state of the log directory. An offline directory fails the replica.
-    pub fn log_dir_changed(&mut self, state: LogDirState) {
+    pub(crate) fn log_dir_changed(&mut self, state: LogDirState) {
         self.has_room = state == LogDirState::Online;
         if state == LogDirState::Offline {
             self.fail("its directory is offline".to_owned());
@@ -501,7 +525,7 @@ impl<S: LogStore> Partition<S> {
     /// Plans the partition's next fsync, or returns `None` if none is due. Returns the files and
     /// directories to sync, and a pair to pass to [`Partition::synced`] afterwards. The pair is the
     /// offset covered and the log's truncation counter, which reveals an outdated sync.
-    pub fn to_sync(
+    pub(crate) fn plan_sync(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
     ) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
@@ -612,7 +636,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Fails the replica after a failed sync. The sync is never retried, since the data may be gone
     /// from the page cache.
-    pub fn sync_failed(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, reason: &str) {
+    pub(crate) fn sync_failed(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, reason: &str) {
         self.handle_log_failure(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
@@ -632,7 +656,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Tells whether the log has unsynced records, which a power loss could take.
-    pub fn is_unflushed(&self) -> bool {
+    pub(crate) fn is_unflushed(&self) -> bool {
         self.log.unflushed_messages() > 0
     }
 
@@ -660,7 +684,7 @@ impl<S: LogStore> Partition<S> {
     /// Calls `each` on the log's records from offset `from` towards `end`. One call reads about
     /// `bytes_max` in whole batches, and at least one batch. Returns the offset at which to
     /// continue.
-    pub fn for_each_record(
+    pub(crate) fn for_each_record(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         from: i64,
@@ -683,7 +707,7 @@ impl<S: LogStore> Partition<S> {
         let Some(bytes) = bytes else { return Ok(end) };
 
         let mut next = from;
-        for batch in ottla_log::record::batches(&bytes) {
+        for batch in ottla_record::batches(&bytes) {
             let batch = batch.map_err(|error| error.to_string())?;
             let header = *batch.header();
             next = header.next_offset();

@@ -80,7 +80,7 @@ impl<S: LogStore> Partition<S> {
     /// Starts moving this replica to the broker's log directory `log_dir`, by creating a future log
     /// there. `unique` makes the name of the new partition directory unique. The error is a message
     /// for the operator.
-    pub fn start_moving(
+    pub(crate) fn start_moving(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         broker: &BrokerConfig,
@@ -118,7 +118,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Copies about `bytes_max` more bytes of a replica that is moving to another log directory.
     /// The copy replaces the log once it is complete and synced at least as far as the log is.
-    pub fn step_moving(
+    pub(crate) fn step_moving(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         broker: &BrokerConfig,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_base::planted::Mutation;
-use ottla_base::trace::TraceEvent;
 use ottla_log::file_list::set_unlisted_aside;
 use ottla_log::{
     LogError, LogStore, OpenLog, Recovery, StoreError, file_names, foreign_files, log_start,
     partition_metadata, superseded_segments, sync_set_aside,
 };
+use ottla_planted::Mutation;
 use ottla_protocol::Uuid;
 
 use super::{Partition, PeerCleaning, RemoteDamage, Role, log_config, rules};
@@ -21,7 +21,7 @@ use crate::partition::log_dir::{self, PartitionMessage, PartitionOffsets};
 /// A partition whose log is being opened and recovered. The work is done in steps, which the caller
 /// repeats until the log is open.
 #[derive(Clone, Debug)]
-pub struct Opening<S: LogStore> {
+pub(crate) struct Opening<S: LogStore> {
     id: TopicIdPartition,
     name: TopicPartition,
     log_dir: LogDirId,
@@ -37,7 +37,7 @@ impl<S: LogStore> Opening<S> {
     /// Begins opening a replica: opens or creates its files, without reading records. `place` gives
     /// its log directory and checkpointed offsets, and `has_others` says whether the partition has
     /// other replicas. The error is a message for the server's log.
-    pub fn start(
+    pub(crate) fn start(
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         id: TopicIdPartition,
         broker: &BrokerConfig,
@@ -134,7 +134,7 @@ impl<S: LogStore> Opening<S> {
 
     /// Continues the log's recovery for about `budget` bytes, and deducts the bytes used from
     /// `budget`. Returns true when only [`Opening::finish`] remains.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         budget: &mut u64,
@@ -153,7 +153,7 @@ impl<S: LogStore> Opening<S> {
 
     /// Finishes opening the partition's log in one call rather than in steps. Meant for a new
     /// partition, which has no data to recover.
-    pub fn finish_now(
+    pub(crate) fn finish_now(
         mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
     ) -> Result<Partition<S>, String> {
@@ -163,7 +163,10 @@ impl<S: LogStore> Opening<S> {
 
     /// Returns the open partition, once [`Opening::step`] has returned true. Fails if the directory
     /// belongs to another topic id.
-    pub fn finish(self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> Result<Partition<S>, String> {
+    pub(crate) fn finish(
+        self,
+        cx: &mut Cx<'_, S, impl PartitionMessage>,
+    ) -> Result<Partition<S>, String> {
         let Self {
             id,
             name,
@@ -234,7 +237,9 @@ impl<S: LogStore> Opening<S> {
             partition_epoch: -1,
             role: Role::Idle,
             doubtful_from,
+            is_unidentified,
             hint: None,
+            directory_time: None,
             has_room: true,
             syncs_first,
             journaling: is_journaled.then(Box::default),
@@ -263,7 +268,7 @@ pub fn dir(broker: &BrokerConfig, log_dir: LogDirId, name: &TopicPartition) -> O
 
 /// Renames a partition's directory for deletion, so that a new topic can reuse the name. Returns
 /// the new path. Files that no broker has made stay at the old one.
-pub fn rename_for_deletion<S: LogStore>(
+pub(crate) fn rename_for_deletion<S: LogStore>(
     cx: &mut Cx<'_, S, impl PartitionMessage>,
     dir: &str,
     name: &TopicPartition,

@@ -4,11 +4,11 @@
 //! only while one of them is known to be behind its own cleaner. The answers are kept in memory:
 //! after a start, nothing is removed until all replicas have responded again.
 
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
 use ottla_log::cleaner::Removals;
+use ottla_planted::Mutation;
 
 use super::Partition;
 

@@ -1,11 +1,11 @@
 //! Appending to a partition as its leader.
 
 use bytes::Bytes;
-use ottla_log::record::{
-    AppendOrigin, ValidatedBatch, ValidationError, Walk, validate, validate_walked,
-};
 use ottla_log::{AppendOrigin as LogOrigin, LogError, LogStore};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::{
+    AppendOrigin, ValidatedBatch, ValidationError, Walk, validate, validate_walked,
+};
 
 use super::Partition;
 use crate::effect::Cx;
@@ -163,7 +163,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Appends the marker that ends a transaction. Returns its offset.
-    pub fn write_txn_marker(
+    pub(crate) fn write_txn_marker(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         end: TxnEnd,

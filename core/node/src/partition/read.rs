@@ -1,11 +1,11 @@
 //! Reading from a partition: on its leader, or on a follower if the reader allows it.
 
-use ottla_base::planted::Mutation;
 use ottla_log::list_offsets::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP,
     LATEST_TIMESTAMP,
 };
 use ottla_log::{FetchDataInfo, FetchIsolation, LogError, LogStore, TimestampAndOffset};
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 
 use super::{Leadership, Partition, Role};
@@ -133,6 +133,18 @@ impl<S: LogStore> Partition<S> {
                 last_stable_offset: self.cleaned_offset(),
                 ..self.bounds()
             }));
+        }
+
+        // A peer that names an epoch compares the logs. It gets the log start in any case.
+        if reader.is_peer && part.last_fetched_epoch >= 0 {
+            self.check_readable(part, false)?;
+            if self.has_doubtful_records() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            return Ok(Fetched {
+                diverging: self.diverging_epoch(part).unwrap_or(None),
+                ..Fetched::nothing(self.bounds())
+            });
         }
 
         let fetched = self.try_read(cx, part, reader, bytes_left, first_batch_whole);
@@ -322,19 +334,9 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Looks up an offset by timestamp in the local log.
-    pub fn list_offset(
-        &mut self,
-        cx: &mut Cx<'_, S, impl PartitionMessage>,
-        part: &ListOffsetsPart,
-        isolation: Isolation,
-    ) -> Result<ListedOffset, ErrorCode> {
-        self.list_offset_with_remote(cx, part, isolation, None)
-    }
-
     /// Answers ListOffsets for this partition. `remote` is the match for the timestamp in remote
     /// storage, if one was found. Otherwise the local log is searched.
-    pub(super) fn list_offset_with_remote(
+    pub(super) fn list_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         part: &ListOffsetsPart,
@@ -393,7 +395,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Returns up to `count` offsets from before `timestamp`, for ListOffsets v0. They are capped
     /// at the high watermark, unless `isolation` allows reading to the log end.
-    pub fn offsets_before(
+    pub(crate) fn offsets_before(
         &self,
         timestamp: i64,
         count: i32,
@@ -421,7 +423,7 @@ impl<S: LogStore> Partition<S> {
     /// Answers OffsetForLeaderEpoch with the log's largest epoch not above `leader_epoch`, and that
     /// epoch's end offset. `current_leader_epoch` is the requester's view of the current epoch,
     /// which is checked for fencing.
-    pub fn epoch_end(
+    pub(crate) fn epoch_end(
         &self,
         current_leader_epoch: i32,
         leader_epoch: i32,

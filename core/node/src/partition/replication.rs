@@ -1,8 +1,8 @@
 //! A replica's role as leader or follower, and the commit of its records.
 
-use ottla_base::planted::Mutation;
-use ottla_base::trace::TraceEvent;
+use crate::trace::TraceEvent;
 use ottla_log::{LogAppendInfo, LogStore};
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 
 use super::{FollowerFetch, Leadership, Partition, ProposalContext, Role};
@@ -19,7 +19,7 @@ impl<S: LogStore> Partition<S> {
     ///
     /// A new epoch begins in memory only. Its first record puts it in the log, and no request needs
     /// it earlier.
-    pub fn become_leader(
+    pub(crate) fn become_leader(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         broker: &BrokerConfig,
@@ -152,7 +152,9 @@ impl<S: LogStore> Partition<S> {
     /// the configuration, only records synced to disk count. Returns true if it moved.
     pub(crate) fn commit(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> bool {
         let log_end_offset = self.log.log_end_offset();
-        let own_end_offset = if self.syncs_first {
+        let syncs_first =
+            self.syncs_first && !self.is_planted(Mutation::LeaderAcknowledgesUnsynced);
+        let own_end_offset = if syncs_first {
             self.durable_end()
         } else {
             log_end_offset
@@ -236,7 +238,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is now below its minimum. This is the
     /// error for an acks=all write that was appended before the ISR shrank.
-    pub fn error_after_append(&self) -> Option<ErrorCode> {
+    pub(crate) fn error_after_append(&self) -> Option<ErrorCode> {
         let min_insync_replicas = self.config.min_insync_replicas;
         let leadership = self.leadership()?;
         leadership
@@ -249,7 +251,7 @@ impl<S: LogStore> Partition<S> {
     ///
     /// Errors: those of a read. A replica that is not assigned gets UNKNOWN_LEADER_EPOCH if it sent
     /// an epoch, so that it retries.
-    pub fn follower_fetched(
+    pub(crate) fn follower_fetched(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         part: &WatchPart,
@@ -325,7 +327,11 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Proposes removing from the ISR the followers that have lagged for too long.
-    pub fn shrink_isr(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, broker_epoch: i64) {
+    pub(crate) fn shrink_isr(
+        &mut self,
+        cx: &mut Cx<'_, S, impl PartitionMessage>,
+        broker_epoch: i64,
+    ) {
         let context = self.proposal_context(broker_epoch);
         let log_end_offset = self.log.log_end_offset();
         if let Role::Leader(leadership) = &mut self.role {
@@ -353,7 +359,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Takes the ISR change to send to the controller.
-    pub fn take_proposal(&mut self) -> Option<IsrProposal> {
+    pub(crate) fn take_proposal(&mut self) -> Option<IsrProposal> {
         match &mut self.role {
             Role::Leader(leadership) => leadership.take_proposal(),
             Role::Idle | Role::Sole | Role::Follower => None,
@@ -362,7 +368,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Handles the controller's response to an ISR proposal. Returns true if the high watermark
     /// advanced.
-    pub fn isr_answered(
+    pub(crate) fn isr_answered(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         partition_epoch: i32,

@@ -10,13 +10,14 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use ottla_base::time::Instant;
-use ottla_log::record::BatchHeader;
 use ottla_log::segment::BatchAt;
 use ottla_log::{AbortedTxn, FetchIsolation, LogError, LogStore};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::BatchHeader;
 
 pub(crate) use self::dead_letters::DeadLetterFormat;
-pub use self::in_flight::{AcknowledgeType, Acknowledgements, InFlight, not_in_flight};
+pub use self::in_flight::AcknowledgeType;
+pub(crate) use self::in_flight::{Acknowledgements, InFlight, not_in_flight};
 use super::{Partition, RemoteReadContext};
 use crate::effect::Cx;
 use crate::metadata::group_configs::{ShareGroupConfig, ShareOffsetReset};
@@ -50,7 +51,7 @@ pub struct Acquired<S: LogStore> {
 
 /// The inputs of one member's attempt to acquire records of one partition.
 #[derive(Debug)]
-pub struct Acquisition<'a> {
+pub(crate) struct Acquisition<'a> {
     pub window: &'a mut InFlight,
     pub config: &'a ShareGroupConfig,
     pub member: &'a Str,
@@ -104,7 +105,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Acquires records of this partition for a share group member, locking them against delivery
     /// to others. Returns `None` if none are available now.
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         mut turn: Acquisition<'_>,

@@ -3,16 +3,16 @@
 use std::ops::Range;
 use std::task::Poll;
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::{Instant, Now};
 use ottla_log::list_offsets::{
     EARLIEST_PENDING_UPLOAD_TIMESTAMP, LATEST_TIERED_TIMESTAMP, MAX_TIMESTAMP,
 };
-use ottla_log::record::{EndTxnMarker, batch_views};
 use ottla_log::{
     LogError, LogStore, ProducerState, Retention, Segment, SegmentFiles, TimestampAndOffset,
 };
+use ottla_planted::Mutation;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{EndTxnMarker, batch_views};
 
 use super::api::{
     Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Reader, Tiered, WatchPart,
@@ -242,7 +242,7 @@ impl<S: LogStore> Partition<S> {
         from: &mut i64,
     ) -> Poll<Result<ListedOffset, ErrorCode>> {
         let found = std::task::ready!(self.find_remotely(cx, remote, part.timestamp, from))?;
-        Poll::Ready(self.list_offset_with_remote(cx, part, isolation, found))
+        Poll::Ready(self.list_offset(cx, part, isolation, found))
     }
 
     /// Looks up a ListOffsets timestamp in remote storage, and returns `None` if there is no result

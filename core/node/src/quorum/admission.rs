@@ -26,7 +26,7 @@ impl Admission {
     /// Decides whether to reject a Raft request, and if so returns the error response and a warning
     /// to log. It rejects nodes that `ottla recover` removed from the cluster, and an address
     /// change from a second node that uses a running voter's id.
-    pub fn refusal<S: LogStore>(
+    pub(crate) fn refusal<S: LogStore>(
         &mut self,
         now: Instant,
         quorum: &Quorum<S>,

@@ -1,10 +1,10 @@
 //! Snapshots of the metadata log: `<end offset>-<epoch>.checkpoint` (KIP-630), and
 //! `bootstrap.checkpoint` in the same format.
 
-use ottla_log::record::compression::Compressors;
-use ottla_log::record::{BatchBuilder, BatchOptions, ControlRecordType, batches};
 use ottla_protocol::Bytes;
 use ottla_protocol::records::MetadataRecord;
+use ottla_record::compression::Compressors;
+use ottla_record::{BatchBuilder, BatchOptions, ControlRecordType, batches};
 
 use super::control::{self, Control, Voter};
 use crate::metadata::{MetadataVersion, record};

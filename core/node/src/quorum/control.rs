@@ -1,11 +1,11 @@
 //! Control records of the quorum: leader changes, `kraft.version` and voter sets.
 
-use ottla_log::record::{Batch, BatchView, Compressors, ControlRecordType};
 use ottla_protocol::records::raft::{
     KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord, SnapshotHeaderRecord,
     VotersRecord, leader_change_message, voters_record,
 };
 use ottla_protocol::{Bytes, Decoder, Encoder, Message, Str, Uuid};
+use ottla_record::{Batch, BatchView, Compressors, ControlRecordType};
 
 /// A voter of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,7 +169,7 @@ fn encode(message: &impl Message) -> Bytes {
 
 /// Encodes a [`ControlRecordType::LeaderChange`]: the leader, the voters, and those that elected
 /// it.
-pub fn leader_change(leader_id: i32, voters: &[i32], granting: &[i32]) -> Bytes {
+pub(crate) fn leader_change(leader_id: i32, voters: &[i32], granting: &[i32]) -> Bytes {
     let voter = |id: &i32| leader_change_message::Voter {
         voter_id: *id,
         ..Default::default()

@@ -26,7 +26,8 @@ pub use format::other_controllers;
 pub use format::{
     FirstVoters, FormatError, FormatOptions, Formatted, bootstrap_servers, format, in_use,
 };
-pub use open::{OpenError, Opened};
+pub(crate) use open::OpenError;
+pub use open::Opened;
 pub use quorum_state::QuorumState;
 
 use crate::config::BrokerConfig;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
-use ottla_log::record::compression::Compressors;
 use ottla_log::{LogConfig, LogError, LogStore, StoreError};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{
     AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, EndTransactionRecord,
 };
+use ottla_record::compression::Compressors;
 
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::directories::{self, Directories};
@@ -92,7 +92,7 @@ pub enum OpenError {
 
 impl OpenError {
     /// Tells whether the cause is a full disk.
-    pub fn is_no_space(&self) -> bool {
+    pub(crate) fn is_no_space(&self) -> bool {
         matches!(
             self,
             Self::Store(_, StoreError::NoSpace) | Self::Log(LogError::Store(StoreError::NoSpace))
@@ -244,7 +244,7 @@ pub fn open<S: LogStore, M>(
 
 /// Adds the files and directories in `sync` to the first sync effect in `effects`, or appends one
 /// for them. This makes the directories of a quorum's log durable no later than the log itself.
-pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<S::File>) {
+pub(crate) fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<S::File>) {
     let more = sync.files.into_iter().map(SyncTarget::File);
     let more = more.chain(sync.directories.into_iter().map(SyncTarget::Directory));
     match effects.iter_mut().find_map(|effect| match effect {

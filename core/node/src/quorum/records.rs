@@ -1,8 +1,8 @@
 //! Metadata records as they stand in batches of the log.
 
-use ottla_log::record::{Compressors, batches};
 use ottla_protocol::Bytes;
 use ottla_protocol::records::MetadataRecord;
+use ottla_record::{Compressors, batches};
 
 use super::METADATA_DIR;
 use super::open::OpenError;

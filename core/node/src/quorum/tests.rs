@@ -2,13 +2,13 @@
 
 use std::io::IoSlice;
 
+use crate::trace::Traces;
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
-use ottla_log::record::Compressors;
 use ottla_log::{FetchIsolation, Log, LogConfig, LogStore as _, MemoryStore, OpenLog};
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::{Bytes, Decoder};
+use ottla_record::Compressors;
 
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::raft::{Quorum, RoleName};

@@ -4,10 +4,10 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_log::file_names::{self, DirName, LOG_SUFFIX};
 use ottla_log::log_file::LogFile;
-use ottla_log::record::Batch;
 use ottla_log::store::Entry;
 use ottla_log::{LogError, LogStore, StoreError, partition_metadata};
 use ottla_protocol::Str;
+use ottla_record::Batch;
 
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
@@ -23,7 +23,7 @@ pub(super) struct Folder {
     pub epoch: i32,
     /// The base offset of its first segment.
     pub start_offset: i64,
-    pub has_segments: bool,
+    pub(crate) has_segments: bool,
 }
 
 /// The end of a log's last valid batch: the next offset, the batch's leader epoch, and the segment
@@ -36,7 +36,7 @@ pub(super) struct LogEnd {
     pub segment: i64,
     pub position: usize,
     /// The offset after which the log first has damaged or torn bytes.
-    pub damaged_at: Option<i64>,
+    pub(crate) damaged_at: Option<i64>,
 }
 
 /// Lists a directory; a missing one counts as empty.

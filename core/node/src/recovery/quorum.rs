@@ -1,9 +1,9 @@
-//! The two recoveries of a quorum: all voters at new addresses, or one node as the only voter.
+//! The two recoveries of a quorum: all voters at new addresses, or some voters given up.
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
 use ottla_log::LogStore;
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 
 use super::topics::Draft;
 use super::{Bucket, Plan, Step, Survey, folders, join_names, push_list_sentence};
@@ -165,11 +165,11 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Plans the recovery of a quorum whose `lost` nodes are gone, by a metadata snapshot that
-    /// makes this node the only voter. The snapshot gets an epoch and offset far beyond the log's.
+    /// Plans the recovery of a quorum whose `lost` nodes are gone, by a metadata snapshot with
+    /// this node and the other survivors as voters. Its epoch and offset are far beyond the log's.
     /// It therefore replaces this node's log at the next start, and the log of any node that
     /// fetches from this one.
-    pub fn vote_alone<S: LogStore>(
+    pub fn drop_voters<S: LogStore>(
         &self,
         store: &mut S,
         now: Now,
@@ -184,7 +184,11 @@ impl Survey<'_> {
             .plan
             .steps
             .extend(dirs.iter().cloned().map(Step::Keep));
-        self.explain(&mut draft.plan, lost);
+        let others = self.voters.iter();
+        let others = others.filter(|voter| voter.id != self.own.id && !lost.contains(&voter.id));
+        let mut voters = Vec::from_iter(others.chain([&self.own]).cloned());
+        voters.sort_by_key(|voter| voter.id);
+        self.explain(&mut draft.plan, lost, &voters);
         draft.adopt_folders();
         draft.give_up(lost);
         if let Some(bucket) = bucket {
@@ -203,8 +207,12 @@ impl Survey<'_> {
             )
         });
         let epoch = epochs.fold(self.stored.epoch, i32::max) + EPOCH_JUMP;
+        // Should two survivors be recovered, their snapshots differ, and so one replaces the other.
+        let count = voters.len() as i64;
+        let rank = voters.partition_point(|voter| voter.id < self.own.id) as i64;
+        let past = |end_offset: i64| (end_offset + ID_JUMP) / count * count + rank;
         let id = SnapshotId {
-            end_offset: self.stored.end_offset + ID_JUMP,
+            end_offset: past(self.stored.end_offset),
             epoch,
         };
 
@@ -228,11 +236,11 @@ impl Survey<'_> {
         let mut checkpoint = Checkpoint {
             last_contained_log_timestamp: now.wall,
             kraft_version: Some(1),
-            voters: Some(vec![self.own.clone()]),
+            voters: Some(voters),
             records: Vec::new(),
         };
         if let Some(dir) = dirs.get(1) {
-            plan_znodes(store, dir, &checkpoint, epoch, &mut draft.plan)?;
+            plan_znodes(store, dir, &checkpoint, epoch, past, &mut draft.plan)?;
         }
 
         checkpoint.records = draft.image.to_records();
@@ -242,6 +250,12 @@ impl Survey<'_> {
             .steps
             .push(Step::Write(join(&dirs[0], &id.file_name()), bytes));
         Ok(draft.plan)
+    }
+
+    /// Describes the node's files to a user who has named no lost voter, and fails if the node
+    /// could not take a voter's place.
+    pub fn describe_survivor(&self) -> Result<Plan, String> {
+        self.check_lost(&[]).map(|()| self.describe())
     }
 
     /// Tells whether the node being recovered knows the node `id`, as a fellow quorum voter or as a
@@ -275,12 +289,18 @@ impl Survey<'_> {
         }
     }
 
-    /// Adds the text for the operator to `plan`, for a recovery that makes this node the only
-    /// voter. It describes the actions, what may be lost, and the next steps.
-    fn explain(&self, plan: &mut Plan, lost: &[i32]) {
+    /// Adds the text for the operator to `plan`: the actions, what may be lost, and the next steps.
+    fn explain(&self, plan: &mut Plan, lost: &[i32], voters: &[Voter]) {
         let me = self.own.id;
+        let kept = match voters {
+            [_] => format!("Make node {me} the only voter"),
+            _ => format!(
+                "Keep the voters {}",
+                join_names(voters.iter().map(|voter| voter.id))
+            ),
+        };
         plan.actions.push(format!(
-            "Make node {me} the only voter, and let epochs and producer ids jump ahead."
+            "{kept}, and let epochs and producer ids jump ahead."
         ));
         push_list_sentence(
             &mut plan.actions,
@@ -310,7 +330,9 @@ impl Survey<'_> {
                     .filter(|id| *id != me && !lost.contains(id)),
             ),
         );
-        plan.afterwards.push(format!("Start node {me}, and then any other survivors. Do not recover a second node: that would split the cluster."));
+        plan.afterwards.push(format!(
+            "Start node {me} and any other survivors, which need no recovery."
+        ));
         push_list_sentence(
             &mut plan.afterwards,
             "Retire these nodes, which are refused until they join with empty disks",
@@ -332,13 +354,14 @@ impl Survey<'_> {
 }
 
 /// Rebuilds the ZooKeeper tree from its newest snapshot and its log, and adds writing it as a
-/// snapshot to the recovery plan. The new snapshot is `ID_JUMP` offsets past the log's end, since
+/// snapshot to the recovery plan. The new snapshot is far `past` the log's end, since
 /// clients may have seen later offsets than survive here.
 fn plan_znodes<S: LogStore>(
     store: &mut S,
     dir: &str,
     checkpoint: &Checkpoint,
     epoch: i32,
+    past: impl Fn(i64) -> i64,
     plan: &mut Plan,
 ) -> Result<(), String> {
     let newest = folders::entries(store, dir)?
@@ -357,7 +380,7 @@ fn plan_znodes<S: LogStore>(
         .map_err(|error| error.to_string())
     })?;
     let id = SnapshotId {
-        end_offset: end.offset.max(newest.end_offset) + ID_JUMP,
+        end_offset: past(end.offset.max(newest.end_offset)),
         epoch,
     };
 

@@ -9,10 +9,10 @@ use ottla_base::time::Now;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_log::file_names::{self, LOG_SUFFIX};
 use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::{LogStore, Retention, log_start};
 use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
 use ottla_protocol::{Bytes, Decoder, Uuid};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
 use super::folders::{self, Folder};
 use super::topics::Draft;

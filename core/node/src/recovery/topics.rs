@@ -28,7 +28,7 @@ pub(super) struct Draft<'a> {
     pub image: MetadataImage,
     pub plan: Plan,
     /// The topic, key and value of each setting that lifts a retention.
-    pub lifted: Vec<[String; 3]>,
+    pub(crate) lifted: Vec<[String; 3]>,
 }
 
 impl Survey<'_> {
@@ -89,7 +89,7 @@ impl Survey<'_> {
 impl<'a> Draft<'a> {
     /// Starts the recovered metadata from the image that `survey` has found. If no metadata
     /// survived, it starts from a new cluster's bootstrap records.
-    pub fn new(survey: &'a Survey<'a>) -> Result<Self, String> {
+    pub(crate) fn new(survey: &'a Survey<'a>) -> Result<Self, String> {
         let mut draft = Self {
             survey,
             image: survey.image().clone(),
@@ -110,7 +110,7 @@ impl<'a> Draft<'a> {
 
     /// Replays `records` onto the metadata that the recovery will write. Panics if one does not
     /// apply.
-    pub fn apply(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
+    pub(crate) fn apply(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
         for record in records {
             self.image
                 .replay(&record)
@@ -119,12 +119,16 @@ impl<'a> Draft<'a> {
     }
 
     /// Sets a configuration key of the topic in the draft metadata.
-    pub fn set(&mut self, topic: &Str, key: &str, value: &str) {
+    pub(crate) fn set(&mut self, topic: &Str, key: &str, value: &str) {
         self.apply([topic_setting(topic, key, value)]);
     }
 
     /// Changes a partition of the draft metadata in place, if it exists.
-    pub fn edit(&mut self, id: TopicIdPartition, edit: impl FnOnce(&mut PartitionRegistration)) {
+    pub(crate) fn edit(
+        &mut self,
+        id: TopicIdPartition,
+        edit: impl FnOnce(&mut PartitionRegistration),
+    ) {
         let topic = self.image.topics.by_id.get_mut(&id.topic_id);
         if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&id.partition)) {
             edit(partition);
@@ -134,7 +138,7 @@ impl<'a> Draft<'a> {
     /// Adds a partition to the recovered metadata, with this node as its only replica. Its topic
     /// and any lower-numbered partitions are added too if they are missing. Returns false if
     /// another topic has the name or the id.
-    pub fn adopt(
+    pub(crate) fn adopt(
         &mut self,
         name: &Str,
         TopicIdPartition {
@@ -205,7 +209,7 @@ impl<'a> Draft<'a> {
 
     /// Adds the partitions that exist only as directories on disk to the metadata being recovered.
     /// Also raises each partition's leader epoch to at least the epoch found on disk.
-    pub fn adopt_folders(&mut self) {
+    pub(crate) fn adopt_folders(&mut self) {
         let mut adopted = Vec::new();
         let mut namesakes = Vec::new();
         for (id, folder) in &self.survey.folders {
@@ -243,7 +247,7 @@ impl<'a> Draft<'a> {
     /// Removes the permanently `lost` nodes from the metadata being recovered. Their replicas are
     /// removed too, since `min.insync.replicas` would otherwise stop all writes. The balancer
     /// restores each replication factor once there are enough brokers.
-    pub fn give_up(&mut self, lost: &[i32]) {
+    pub(crate) fn give_up(&mut self, lost: &[i32]) {
         let before = self.image.clone();
         let me = self.survey.own.id;
         let mut goals = Goals::of(&before, self.survey.config);

@@ -65,7 +65,7 @@ pub(crate) enum LoadPriority {
 impl Cache {
     /// Creates an empty cache of up to `bytes_max` for segment chunks and indexes read from remote
     /// storage.
-    pub fn new(bytes_max: u64) -> Self {
+    pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             bytes_max,
             ..Self::default()
@@ -74,7 +74,7 @@ impl Cache {
 
     /// Returns a cached piece of a remote segment. On a miss, fails with `Unready::Loading`, and
     /// starts the download if the cache has room.
-    pub fn get(
+    pub(crate) fn get(
         &mut self,
         now: Instant,
         segment: &RemoteSegment,
@@ -175,7 +175,12 @@ impl Cache {
 
     /// Caches the data or the failure of a finished download from remote storage. Does nothing if
     /// the cache no longer has an entry for it.
-    pub fn loaded(&mut self, now: Instant, load: &Load, outcome: Result<Content, StoreFailure>) {
+    pub(crate) fn loaded(
+        &mut self,
+        now: Instant,
+        load: &Load,
+        outcome: Result<Content, StoreFailure>,
+    ) {
         let Some(entry) = self.entries.get_mut(&key(&load.segment, &load.piece)) else {
             return;
         };
@@ -199,7 +204,13 @@ impl Cache {
 
     /// Allows a cached chunk of a remote segment to be evicted after a read. If the reader has not
     /// finished the chunk, it will probably return, so the chunk stays protected for `LIKELY_MS`.
-    pub fn release(&mut self, now: Instant, segment: Uuid, position: u64, is_finished: bool) {
+    pub(crate) fn release(
+        &mut self,
+        now: Instant,
+        segment: Uuid,
+        position: u64,
+        is_finished: bool,
+    ) {
         if let Some(entry) = self.entries.get_mut(&(segment, Ok(position))) {
             entry.kept_until = if is_finished {
                 now
@@ -211,21 +222,21 @@ impl Cache {
 
     /// Registers `partition` as having a read that waits for this cache of remote data. A partition
     /// is queued only once.
-    pub fn wait(&mut self, partition: TopicIdPartition) {
+    pub(crate) fn wait(&mut self, partition: TopicIdPartition) {
         if !self.waiting.contains(&partition) {
             self.waiting.push_back(partition);
         }
     }
 
     /// Evicts the entries that have gone unused for too long, except those still loading.
-    pub fn drop_idle(&mut self, now: Instant) {
+    pub(crate) fn drop_idle(&mut self, now: Instant) {
         self.entries.retain(|_, entry| {
             entry.content.is_none() || now < entry.kept_until.plus_ms(IDLE_MS_MAX)
         });
     }
 
     /// Returns the total size of the cache's entries, in bytes.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.entries.values().map(|entry| entry.bytes).sum()
     }
 }

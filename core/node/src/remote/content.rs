@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::crc::{CrcAlgorithm, checksum};
 use ottla_log::damage::BatchCheck;
-use ottla_log::record::{Batch, BatchHeader};
 use ottla_log::time_index::TimestampOffset;
 use ottla_log::{
     AbortedTxn, LeaderEpochs, ProducerState, offset_index, producer_snapshot, time_index, txn_index,
 };
+use ottla_record::crc::{CrcAlgorithm, checksum};
+use ottla_record::{Batch, BatchHeader};
 
 use super::{RemoteSegment, StoreFailure};
 

@@ -29,11 +29,11 @@ pub(crate) struct RemoteLog {
     /// The end of the last whole copy that was deleted.
     deleted_below: i64,
     /// The last metadata offset without tiering. Segments from before it may be under deletion.
-    pub enabled_after: Option<i64>,
+    pub(crate) enabled_after: Option<i64>,
     /// Whether the local replica has read the remote metadata up to a recent end.
     pub is_loaded: bool,
     /// The base offset of the next segment to upload, and the time since which it has been due.
-    pub due_since: Option<(i64, Instant)>,
+    pub(crate) due_since: Option<(i64, Instant)>,
     /// The unfinished copies, each with the time since which this shard has known of it.
     unfinished_since: BTreeMap<Uuid, Instant>,
     pub findings: VerificationResults,
@@ -43,7 +43,7 @@ pub(crate) struct RemoteLog {
 impl RemoteLog {
     /// Adds, updates or removes a remote segment, according to an event from the remote log
     /// metadata topic. A repeated event changes nothing.
-    pub fn apply(&mut self, event: SegmentEvent) {
+    pub(crate) fn apply(&mut self, event: SegmentEvent) {
         match event {
             SegmentEvent::Added(segment) if self.ends.contains_key(&segment.id) => {}
             SegmentEvent::Added(segment) => {
@@ -84,7 +84,7 @@ impl RemoteLog {
 
     /// Records the time at which each unfinished segment upload was first seen. Call it after
     /// reading `__remote_log_metadata` to its end.
-    pub fn note_unfinished(&mut self, now: Instant) {
+    pub(crate) fn note_unfinished(&mut self, now: Instant) {
         let unfinished = self
             .segments
             .values()
@@ -96,7 +96,12 @@ impl RemoteLog {
     /// Tells whether a former leader may still be uploading the remote segment `copy`, which must
     /// then not be deleted yet. A deletion could miss objects uploaded later, which are orphaned if
     /// that broker dies. An upload is assumed to take at most `UPLOAD_ROUNDS` times `round_ms`.
-    pub fn may_be_uploading(&self, copy: &RemoteSegment, now: Instant, round_ms: i64) -> bool {
+    pub(crate) fn may_be_uploading(
+        &self,
+        copy: &RemoteSegment,
+        now: Instant,
+        round_ms: i64,
+    ) -> bool {
         let waited_ms = self
             .unfinished_since
             .get(&copy.id)
@@ -105,13 +110,13 @@ impl RemoteLog {
     }
 
     /// Returns the segment's state in remote storage, or `None` if this log has no such segment.
-    pub fn state_of(&self, segment: &RemoteSegment) -> Option<State> {
+    pub(crate) fn state_of(&self, segment: &RemoteSegment) -> Option<State> {
         Some(self.segments.get(&(segment.offsets.end, segment.id))?.state)
     }
 
     /// Returns one time for each remote segment that contains `offset` and has failed this
     /// replica's verification: the time of that failure.
-    pub fn rejections(&self, offset: i64) -> impl Iterator<Item = Instant> {
+    pub(crate) fn rejections(&self, offset: i64) -> impl Iterator<Item = Instant> {
         self.holding(offset)
             .filter_map(|copy| self.findings.rejected.get(&copy.id).copied())
     }
@@ -126,7 +131,7 @@ impl RemoteLog {
 
     /// Iterates over the fully uploaded remote segments that contain `offset`, whatever their
     /// leader epochs.
-    pub fn holding(&self, offset: i64) -> impl Iterator<Item = &RemoteSegment> {
+    pub(crate) fn holding(&self, offset: i64) -> impl Iterator<Item = &RemoteSegment> {
         self.ending_above(offset).filter(move |segment| {
             segment.state == State::CopyFinished && segment.offsets.start <= offset
         })
@@ -135,7 +140,7 @@ impl RemoteLog {
     /// Iterates over the remote segments that hold `log`'s records from offset `from` on. Segments
     /// may overlap, so each comes with the offset range to read from it. Offsets that no segment
     /// holds are skipped.
-    pub fn stretches<'a, S: LogStore>(
+    pub(crate) fn stretches<'a, S: LogStore>(
         &'a self,
         log: &'a Log<S>,
         mut from: i64,
@@ -167,7 +172,7 @@ impl RemoteLog {
 
     /// Lists the remote segments that hold a finished copy of records still in the local `log`. The
     /// list begins at the local log start offset, and ends at the first gap.
-    pub fn copies<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
+    pub(crate) fn copies<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let mut end = log.local_log_start_offset();
         self.ending_above(end).filter(move |segment| {
             let counts = segment.offsets.contains(&end)
@@ -183,7 +188,7 @@ impl RemoteLog {
     }
 
     /// Returns the first local offset that has no remote copy.
-    pub fn tiered_end<S: LogStore>(&self, log: &Log<S>) -> i64 {
+    pub(crate) fn tiered_end<S: LogStore>(&self, log: &Log<S>) -> i64 {
         self.copies(log)
             .last()
             .map_or(log.local_log_start_offset(), |segment| segment.offsets.end)
@@ -192,7 +197,7 @@ impl RemoteLog {
     /// Returns a lower bound for the log start offset, from the local and remote segments that
     /// still exist. It corrects a start offset in `log` that is too low. That happens with an old
     /// checkpoint, or when a leader deletes segments before its followers learn the new start.
-    pub fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
+    pub(crate) fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
         // The epochs are trimmed at once when the log start moves. Segments that are only missing
         // from the metadata prove nothing, and a higher start would have their objects deleted.
         let trimmed_to = log
@@ -215,7 +220,7 @@ impl RemoteLog {
 
     /// Returns the first offset of the segments that are fully uploaded to remote storage. Returns
     /// `end` if no such segment starts below `end`.
-    pub fn first_copied(&self, end: i64) -> i64 {
+    pub(crate) fn first_copied(&self, end: i64) -> i64 {
         let copies = self
             .segments
             .values()
@@ -226,7 +231,7 @@ impl RemoteLog {
     /// Rebuilds, from the remote segments' metadata, the leader epochs that precede the earliest
     /// one known to `log`. They are missing if the log's leader epoch checkpoint file was lost.
     /// Returns `None` if there are none to add.
-    pub fn lost_epochs<S: LogStore>(&self, log: &Log<S>) -> Option<LeaderEpochs> {
+    pub(crate) fn lost_epochs<S: LogStore>(&self, log: &Log<S>) -> Option<LeaderEpochs> {
         let known = log
             .leader_epochs()
             .earliest()
@@ -269,7 +274,7 @@ impl RemoteLog {
 
     /// Estimates the size of `log` in remote storage, in bytes. Where segments overlap, each offset
     /// is counted only once.
-    pub fn size<S: LogStore>(&self, log: &Log<S>) -> u64 {
+    pub(crate) fn size<S: LogStore>(&self, log: &Log<S>) -> u64 {
         self.stretches(log, log.log_start_offset())
             .map(|(offsets, segment)| estimate_bytes(segment, offsets))
             .sum()
@@ -277,7 +282,7 @@ impl RemoteLog {
 
     /// Returns the offset below which all segments, local or remote, have exceeded `retention`.
     /// Returns 0 if no segment has.
-    pub fn retained_from<S: LogStore>(
+    pub(crate) fn retained_from<S: LogStore>(
         &self,
         log: &Log<S>,
         retention: Retention,
@@ -304,7 +309,10 @@ impl RemoteLog {
     /// Lists the remote segments that the leader of `log` may delete: those below the log start
     /// offset, and those whose deletion has begun. The same rule holds for unfinished uploads,
     /// since an earlier leader may still be completing them.
-    pub fn obsolete<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
+    pub(crate) fn obsolete<S: LogStore>(
+        &self,
+        log: &Log<S>,
+    ) -> impl Iterator<Item = &RemoteSegment> {
         let start = log.log_start_offset();
         self.segments.values().filter(move |segment| {
             segment.offsets.end <= start || segment.state >= State::DeleteStarted

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
-use ottla_log::record::{Compressors, batches};
 use ottla_log::{AbortedTxn, FetchIsolation, Log, LogStore, TimestampAndOffset};
+use ottla_planted::Mutation;
+use ottla_record::{Compressors, batches};
 
 use super::RemoteSegment;
 use super::cache::{Cache, LoadPriority, Unready};
@@ -34,15 +34,15 @@ pub(crate) struct RemoteReader<'a, S: LogStore> {
 pub(crate) struct RemoteReadParams {
     pub offset: i64,
     pub max_bytes: u64,
-    pub first_batch_whole: bool,
+    pub(crate) first_batch_whole: bool,
     pub isolation: FetchIsolation,
     /// Whether the reader only asks how many bytes there are.
-    pub is_peek: bool,
+    pub(crate) is_peek: bool,
 }
 
 impl RemoteReadParams {
     /// Describes a read of only the batch at `offset`.
-    pub fn batch_at(offset: i64, isolation: FetchIsolation) -> Self {
+    pub(crate) fn batch_at(offset: i64, isolation: FetchIsolation) -> Self {
         Self {
             offset,
             max_bytes: 0,
@@ -63,7 +63,7 @@ pub(crate) struct RemoteRecords {
 impl<'a, S: LogStore> RemoteReader<'a, S> {
     /// Reads whole batches from remote storage, starting at `extent.offset`. Returns `None` if
     /// compaction has left no record between that offset and the start of the local log.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         store: &mut S,
         extent: RemoteReadParams,
@@ -116,7 +116,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
 
     /// Finds the first record in remote storage at or after `timestamp`. The search starts at the
     /// offset `from` and advances it, so that an interrupted search can resume.
-    pub fn find(
+    pub(crate) fn find(
         &mut self,
         compressors: &Compressors,
         timestamp: i64,
@@ -174,7 +174,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
 
     /// Returns the largest record timestamp in the remote segments. Returns `None` if there are
     /// none, or if the local log has a larger one.
-    pub fn max_timestamp(&self) -> Option<i64> {
+    pub(crate) fn max_timestamp(&self) -> Option<i64> {
         let local = self
             .log
             .segments()
@@ -191,7 +191,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
     }
 
     /// Returns a segment's index from the cache, or starts to load it.
-    pub fn index(
+    pub(crate) fn index(
         &mut self,
         segment: &RemoteSegment,
         index: Index,

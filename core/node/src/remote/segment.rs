@@ -5,13 +5,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_client::partitioner::murmur2;
-use ottla_log::record::{BatchBuilder, Record};
 use ottla_log::{EpochEntry, LeaderEpochs, ProducerState};
 use ottla_protocol::records::remote::remote_log_segment_metadata_record::SegmentLeaderEpochEntry;
 use ottla_protocol::records::remote::{
     RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord,
 };
 use ottla_protocol::{Decoder, Encoder, Message, Str, Uuid};
+use ottla_record::{BatchBuilder, Record};
 
 /// The header with `tiered_at` and the checksums. Apache Kafka ignores headers here.
 const HEADER: &[u8] = b"ottla.segment.v1";

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_log::{
     FetchIsolation, LeaderEpochs, Log, LogConfig, LogStore as _, MemoryStore, OpenLog,
     ProducerState, Retention,
 };
 use ottla_protocol::Uuid;
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, batches};
 
 use super::cache::{Cache, Unready};
 use super::log::RemoteLog;

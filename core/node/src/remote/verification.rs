@@ -25,19 +25,19 @@ const VERIFIED_MS: i64 = 60_000;
 /// it or could not be read, by segment id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VerificationResults {
-    pub verified: BTreeMap<Uuid, Instant>,
-    pub rejected: BTreeMap<Uuid, Instant>,
+    pub(crate) verified: BTreeMap<Uuid, Instant>,
+    pub(crate) rejected: BTreeMap<Uuid, Instant>,
     /// The last failed read of each copy. Readers then prefer another copy of the same records.
     pub unreadable: BTreeMap<Uuid, Instant>,
     /// Whether the replica has found objects of the partition, and so has the same store as their
     /// writer.
-    pub has_found_objects: bool,
+    pub(crate) has_found_objects: bool,
 }
 
 impl VerificationResults {
     /// Records whether the remote segment `copy` has passed verification. An unavailable store
     /// counts as neither a pass nor a failure.
-    pub fn note(&mut self, now: Instant, copy: Uuid, outcome: &Result<(), StoreFailure>) {
+    pub(crate) fn note(&mut self, now: Instant, copy: Uuid, outcome: &Result<(), StoreFailure>) {
         self.has_found_objects |= matches!(outcome, Ok(()) | Err(StoreFailure::Damaged(_)));
         match outcome {
             Ok(()) => {
@@ -53,13 +53,13 @@ impl VerificationResults {
 
     /// Forgets the successful verifications that are `VERIFIED_MS` or more old, so that those
     /// remote segments are verified again before a local file is deleted.
-    pub fn expire_verified(&mut self, now: Instant) {
+    pub(crate) fn expire_verified(&mut self, now: Instant) {
         self.verified
             .retain(|_, at| now.ms_since(*at) < VERIFIED_MS);
     }
 
     /// Drops the verification results and read failures recorded for the remote segment `copy`.
-    pub fn forget(&mut self, copy: Uuid) {
+    pub(crate) fn forget(&mut self, copy: Uuid) {
         for findings in [&mut self.verified, &mut self.rejected, &mut self.unreadable] {
             findings.remove(&copy);
         }

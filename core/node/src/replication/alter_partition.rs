@@ -42,7 +42,7 @@ pub struct IsrAnswer {
 
 /// The ISR proposals of all shards of a broker. They go to the controller one request at a time.
 #[derive(Clone, Debug, Default)]
-pub struct AlterPartitions {
+pub(crate) struct AlterPartitions {
     /// The newest unsent proposal of each partition.
     waiting: BTreeMap<TopicIdPartition, IsrProposal>,
     in_flight: Vec<IsrProposal>,
@@ -51,19 +51,19 @@ pub struct AlterPartitions {
 impl AlterPartitions {
     /// Queues a proposed ISR change for the controller. It replaces any unsent proposal for the
     /// same partition.
-    pub fn add(&mut self, proposal: IsrProposal) {
+    pub(crate) fn add(&mut self, proposal: IsrProposal) {
         self.waiting.insert(proposal.partition, proposal);
     }
 
     /// Tells whether an AlterPartition request should be sent now: ISR changes are queued, and no
     /// request is in flight.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
     /// Builds one request of version [`ALTER_PARTITION_VERSION`] from all queued ISR changes.
     /// Returns `None` if there are none, or while a request is in flight.
-    pub fn next_request(
+    pub(crate) fn next_request(
         &mut self,
         broker_id: i32,
         broker_epoch: i64,
@@ -107,7 +107,7 @@ impl AlterPartitions {
     /// Returns the result of each ISR change that the controller's AlterPartition response covers.
     /// Unanswered changes are queued for resending, as when the request was refused as a whole,
     /// reached the wrong node or was lost (`None`).
-    pub fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
+    pub(crate) fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
         let mut asked: BTreeMap<TopicIdPartition, IsrProposal> =
             std::mem::take(&mut self.in_flight)
                 .into_iter()

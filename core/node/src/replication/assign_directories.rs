@@ -18,7 +18,7 @@ const REPLICAS_MAX: usize = 2_250;
 /// The queue of replicas, from all shards, whose log directories have yet to be reported to the
 /// controller (KIP-858). One AssignReplicasToDirs request is in flight at a time.
 #[derive(Clone, Debug, Default)]
-pub struct DirectoryAssignments {
+pub(crate) struct DirectoryAssignments {
     waiting: BTreeMap<TopicIdPartition, Uuid>,
     in_flight: BTreeMap<TopicIdPartition, Uuid>,
 }
@@ -26,20 +26,20 @@ pub struct DirectoryAssignments {
 impl DirectoryAssignments {
     /// Queues the report to the controller that `partition`'s replica is in the log directory
     /// `directory`. It replaces any unsent report for that partition.
-    pub fn add(&mut self, partition: TopicIdPartition, directory: Uuid) {
+    pub(crate) fn add(&mut self, partition: TopicIdPartition, directory: Uuid) {
         self.waiting.insert(partition, directory);
     }
 
     /// Tells whether an AssignReplicasToDirs request should be sent: assignments are queued, and no
     /// request is in flight.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
     /// Builds a request that tells the controller the log directories of the queued replicas,
     /// skipping those that the metadata already shows. Returns `None` if there are none, or while a
     /// request is in flight.
-    pub fn next_request(
+    pub(crate) fn next_request(
         &mut self,
         image: &MetadataImage,
         broker_id: i32,
@@ -91,7 +91,7 @@ impl DirectoryAssignments {
 
     /// Handles the controller's response to AssignReplicasToDirs. Assignments that were not
     /// accepted are queued again, as all are if no response arrived.
-    pub fn answered(&mut self, response: Option<&AssignReplicasToDirsResponse>) {
+    pub(crate) fn answered(&mut self, response: Option<&AssignReplicasToDirsResponse>) {
         let mut asked = std::mem::take(&mut self.in_flight);
         let settled = response.filter(|response| response.error_code == ErrorCode::None.code());
         let topics = settled

@@ -17,20 +17,20 @@ pub(crate) struct BulkReplicas(BTreeMap<TopicIdPartition, Instant>);
 impl BulkReplicas {
     /// Tells whether this follower replica fetches in bulk. Such replicas use a second fetcher, so
     /// that their large responses do not delay other partitions.
-    pub fn contains(&self, id: TopicIdPartition) -> bool {
+    pub(crate) fn contains(&self, id: TopicIdPartition) -> bool {
         self.0.contains_key(&id)
     }
 
     /// Removes a partition from the set of high-volume replicas, which are fetched separately so
     /// that they do not delay other partitions.
-    pub fn remove(&mut self, id: TopicIdPartition) {
+    pub(crate) fn remove(&mut self, id: TopicIdPartition) {
         self.0.remove(&id);
     }
 
     /// Notes that a follower replica got `bytes` in one Fetch response, and returns whether it must
     /// switch fetchers. A large response moves it to a separate bulk fetcher, so that it does not
     /// delay other replicas. It moves back after `QUIET_MS` without a large response.
-    pub fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) -> bool {
+    pub(crate) fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) -> bool {
         if bytes >= BULK_BYTES {
             return self.0.insert(id, now).is_none();
         }

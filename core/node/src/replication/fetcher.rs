@@ -23,22 +23,22 @@ use super::session::Session;
 use crate::config::BrokerConfig;
 
 /// The Fetch versions that a follower uses. It needs topic ids (13) and its broker epoch (15).
-pub const FETCH_VERSIONS: (i16, i16) = (15, 17);
+pub(crate) const FETCH_VERSIONS: (i16, i16) = (15, 17);
 /// The ListOffsets versions that a follower uses. It needs to send its leader epoch (4).
-pub const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 9);
+pub(crate) const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 9);
 
 /// The replica id of a Fetch that reads another replica without following it. Apache Kafka has it
 /// for debugging tools.
 pub(crate) const PEER_REPLICA_ID: i32 = -2;
 
 /// Returns the client id of a shard's requests to other brokers.
-pub fn client_id(node_id: i32, shard: u16) -> String {
+pub(crate) fn client_id(node_id: i32, shard: u16) -> String {
     format!("broker-{node_id}-fetcher-{shard}")
 }
 
 /// Tells whether a client id is that of a broker's replica fetcher, which has the form
 /// `broker-…-fetcher-…`.
-pub fn is_client_id(client_id: &str) -> bool {
+pub(crate) fn is_client_id(client_id: &str) -> bool {
     client_id
         .strip_prefix("broker-")
         .is_some_and(|rest| rest.contains("-fetcher-"))
@@ -49,7 +49,7 @@ const FIRST_PAUSE_MS: i64 = 10;
 
 /// The offsets and epochs that a follower sends for one partition in a Fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchPosition {
+pub(crate) struct FetchPosition {
     /// The follower's log end offset.
     pub fetch_offset: i64,
     /// The follower's log start offset.
@@ -62,7 +62,7 @@ pub struct FetchPosition {
 
 /// The identity of the fetching broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaIdentity {
+pub(crate) struct ReplicaIdentity {
     /// `node.id`
     pub broker: i32,
     /// The broker's registered epoch; −1 before it has registered.
@@ -84,7 +84,7 @@ enum State {
 /// The leader's answer to a follower's ListOffsets request: the log start offset, the log end
 /// offset, or the last offset that the follower can skip because it is in remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaderEnd {
+pub(crate) enum LeaderEnd {
     /// The first offset.
     Earliest(i64),
     /// The offset after the last.
@@ -96,7 +96,7 @@ pub enum LeaderEnd {
 /// The state of fetching a shard's follower replicas from one leader: their pauses, the fetch
 /// session and the requests in flight.
 #[derive(Clone, Debug, Default)]
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     partitions: BTreeMap<TopicIdPartition, State>,
     /// The partitions whose fetch position may differ from the session's.
     changed: BTreeSet<TopicIdPartition>,
@@ -120,7 +120,7 @@ impl Fetcher {
     /// A Fetch that is waiting at the leader for other partitions is abandoned, because a new
     /// leader commits nothing before its followers have fetched. It stays on its link, and a new
     /// session begins on the other link.
-    pub fn add(&mut self, id: TopicIdPartition) {
+    pub(crate) fn add(&mut self, id: TopicIdPartition) {
         self.set_state(id, State::Fetching);
         self.abandon_fetch();
     }
@@ -138,7 +138,7 @@ impl Fetcher {
 
     /// Returns the connection on which to send the next Fetch. The fetcher has two connections to
     /// the leader, and switches to the other when it abandons a Fetch in flight.
-    pub fn lane(&self) -> Lane {
+    pub(crate) fn lane(&self) -> Lane {
         if self.is_second_link {
             Lane::Coordination
         } else {
@@ -147,7 +147,7 @@ impl Fetcher {
     }
 
     /// Stops fetching a partition.
-    pub fn remove(&mut self, id: TopicIdPartition) {
+    pub(crate) fn remove(&mut self, id: TopicIdPartition) {
         self.cancel_pending(id);
         self.partitions.remove(&id);
         self.changed.insert(id);
@@ -155,13 +155,13 @@ impl Fetcher {
     }
 
     /// Tells whether the fetcher has no partitions.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
     /// Marks a partition's fetch position as changed, so that the fetch session with the leader is
     /// updated. Also stops waiting for the partition's disk sync.
-    pub fn changed(&mut self, id: TopicIdPartition) {
+    pub(crate) fn changed(&mut self, id: TopicIdPartition) {
         if self.partitions.contains_key(&id) {
             self.changed.insert(id);
         }
@@ -171,7 +171,7 @@ impl Fetcher {
     /// Delays the next Fetch until the replica `id` has synced to disk and its new position is
     /// reported, but not beyond `until`. A Fetch sent sooner would omit that replica and might
     /// long-poll at the leader. That would delay telling the leader how far the replica has got.
-    pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
+    pub(crate) fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
         self.syncing.insert(id);
         self.retry_at = Some(until);
     }
@@ -186,7 +186,7 @@ impl Fetcher {
 
     /// Resets the fetch session and cancels any backoff, after the leader's broker has come back or
     /// changed its address.
-    pub fn source_changed(&mut self) {
+    pub(crate) fn source_changed(&mut self) {
         self.retry_at = None;
         self.abandon_fetch();
         self.session.reset();
@@ -219,7 +219,7 @@ impl Fetcher {
     }
 
     /// Pauses a partition for `pause_ms`, after an error.
-    pub fn pause(&mut self, now: Instant, id: TopicIdPartition, pause_ms: i64) {
+    pub(crate) fn pause(&mut self, now: Instant, id: TopicIdPartition, pause_ms: i64) {
         if self.partitions.contains_key(&id) {
             self.set_state(id, State::Paused(now.plus_ms(pause_ms), pause_ms));
         }
@@ -227,7 +227,7 @@ impl Fetcher {
 
     /// Pauses fetching a partition because this broker and the leader disagree on its metadata. The
     /// pause starts short, and doubles on each repeat up to `pause_ms_max`.
-    pub fn pause_briefly(&mut self, now: Instant, id: TopicIdPartition, pause_ms_max: i64) {
+    pub(crate) fn pause_briefly(&mut self, now: Instant, id: TopicIdPartition, pause_ms_max: i64) {
         let next_ms = match self.partitions.get(&id) {
             Some(State::Paused(_, last_ms)) => last_ms.saturating_mul(2),
             Some(State::Fetching | State::Asking(_)) => FIRST_PAUSE_MS,
@@ -238,12 +238,12 @@ impl Fetcher {
     }
 
     /// Asks for the leader's log end offset, after OFFSET_OUT_OF_RANGE.
-    pub fn ask_latest(&mut self, id: TopicIdPartition) {
+    pub(crate) fn ask_latest(&mut self, id: TopicIdPartition) {
         self.set_state(id, State::Asking(LATEST_TIMESTAMP));
     }
 
     /// Marks the partition so that the fetcher asks its leader for the earliest offset.
-    pub fn ask_earliest(&mut self, id: TopicIdPartition) {
+    pub(crate) fn ask_earliest(&mut self, id: TopicIdPartition) {
         self.set_state(id, State::Asking(EARLIEST_TIMESTAMP));
     }
 
@@ -262,7 +262,7 @@ impl Fetcher {
     }
 
     /// Builds the next Fetch, if one is due. Call [`Fetcher::sent`] after sending it.
-    pub fn next_fetch(
+    pub(crate) fn next_fetch(
         &mut self,
         now: Instant,
         config: &BrokerConfig,
@@ -321,7 +321,7 @@ impl Fetcher {
     }
 
     /// Records the id of the Fetch that was sent.
-    pub fn sent(&mut self, id: RequestId) {
+    pub(crate) fn sent(&mut self, id: RequestId) {
         self.fetch = Some(id);
     }
 
@@ -332,18 +332,18 @@ impl Fetcher {
 
     /// Tells whether the fetcher has an incremental fetch session with the leader. If it does, the
     /// leader has responded since the last failure.
-    pub fn is_in_session(&self) -> bool {
+    pub(crate) fn is_in_session(&self) -> bool {
         !self.session.is_full()
     }
 
     /// Tells whether `id` is that of the Fetch in flight.
-    pub fn is_fetch(&self, id: RequestId) -> bool {
+    pub(crate) fn is_fetch(&self, id: RequestId) -> bool {
         self.fetch == Some(id)
     }
 
     /// Handles a Fetch response. Returns for each partition the position that was fetched and the
     /// leader's data.
-    pub fn fetched(
+    pub(crate) fn fetched(
         &mut self,
         now: Instant,
         config: &BrokerConfig,
@@ -385,7 +385,7 @@ impl Fetcher {
     }
 
     /// Handles a failed Fetch: resets the session, and retries all partitions after the backoff.
-    pub fn fetch_failed(&mut self, now: Instant, config: &BrokerConfig) {
+    pub(crate) fn fetch_failed(&mut self, now: Instant, config: &BrokerConfig) {
         self.fetch = None;
         self.session.reset();
         self.retry_at = Some(now.plus_ms(i64::from(config.replica_fetch_backoff_ms)));
@@ -393,7 +393,7 @@ impl Fetcher {
 
     /// Resets a partition's backoff after a successful response from its leader, so that fetching
     /// resumes.
-    pub fn went_well(&mut self, id: TopicIdPartition) {
+    pub(crate) fn went_well(&mut self, id: TopicIdPartition) {
         match self.partitions.get(&id) {
             Some(State::Fetching) => {
                 self.changed.insert(id);
@@ -407,7 +407,7 @@ impl Fetcher {
     /// covers. All of them want the same kind of offset, such as the earliest. `name` gives a
     /// partition's name and leader epoch. Returns `None` if nothing is wanted or a lookup is in
     /// flight.
-    pub fn next_lookup(
+    pub(crate) fn next_lookup(
         &self,
         me: ReplicaIdentity,
         mut name: impl FnMut(TopicIdPartition) -> Option<(TopicPartition, i32)>,
@@ -458,19 +458,19 @@ impl Fetcher {
 
     /// Remembers the id and partitions of a ListOffsets request sent to the leader, for matching
     /// its response.
-    pub fn asked(&mut self, id: RequestId, partitions: Vec<TopicIdPartition>) {
+    pub(crate) fn asked(&mut self, id: RequestId, partitions: Vec<TopicIdPartition>) {
         self.lookup = Some((id, partitions));
     }
 
     /// Tells whether `id` is that of the ListOffsets request in flight.
-    pub fn is_lookup(&self, id: RequestId) -> bool {
+    pub(crate) fn is_lookup(&self, id: RequestId) -> bool {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
     /// Completes the follower's pending ListOffsets request to the leader. Returns each waiting
     /// partition with its offset, or with `None` if its lookup failed. `response` is `None` if no
     /// response arrived, and `name` maps a partition's id to its name.
-    pub fn found(
+    pub(crate) fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,
         mut name: impl FnMut(TopicIdPartition) -> Option<TopicPartition>,
@@ -511,7 +511,7 @@ impl Fetcher {
     /// Returns the time at which the fetcher's retry backoff ends, or else at which a paused
     /// partition may next be fetched. Returns `None` while a Fetch is in flight.
     #[inline]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.fetch.is_some() {
             return None;
         }

@@ -5,17 +5,17 @@
 //! them. So records are appended by the shard that receives them.
 
 pub mod alter_partition;
-pub mod assign_directories;
+pub(crate) mod assign_directories;
 pub(crate) mod bulk;
-pub mod fetcher;
+pub(crate) mod fetcher;
 pub(crate) mod pacing;
 mod session;
 pub mod throttle;
 
-pub use alter_partition::{AlterPartitions, AlteredIsr, IsrAnswer, IsrProposal};
-pub use assign_directories::DirectoryAssignments;
-pub use fetcher::{FetchPosition, Fetcher};
-pub use throttle::Throttles;
+pub(crate) use alter_partition::{AlterPartitions, AlteredIsr, IsrAnswer, IsrProposal};
+pub(crate) use assign_directories::DirectoryAssignments;
+pub(crate) use fetcher::{FetchPosition, Fetcher};
+pub(crate) use throttle::Throttles;
 
 #[cfg(test)]
 #[allow(

@@ -26,7 +26,7 @@ const PAUSE_MAX_MS: i64 = 1_000;
 /// A shard's replication throttles: for the bytes that its leaders send, and that its followers
 /// fetch.
 #[derive(Clone, Debug, Default)]
-pub struct Throttles {
+pub(crate) struct Throttles {
     /// Limits the bytes sent to followers.
     pub leader: Throttle,
     /// Limits the bytes fetched from leaders.
@@ -63,7 +63,12 @@ struct Sample {
 impl Throttles {
     /// Applies the throttle settings in the metadata. The broker's rate is split evenly among the
     /// shards that have throttled replicas.
-    pub fn configure(&mut self, image: &MetadataImage, in_force: &BrokerConfig, shards: u16) {
+    pub(crate) fn configure(
+        &mut self,
+        image: &MetadataImage,
+        in_force: &BrokerConfig,
+        shards: u16,
+    ) {
         let sides = [
             (
                 &mut self.leader,
@@ -93,7 +98,7 @@ impl Throttles {
 
 impl Throttle {
     /// Tells whether the throttle applies to a replica.
-    pub fn concerns(&self, id: TopicIdPartition) -> bool {
+    pub(crate) fn concerns(&self, id: TopicIdPartition) -> bool {
         match self.replicas.get(&id.topic_id) {
             Some(Partitions::All) => true,
             Some(Partitions::These(partitions)) => partitions.contains(&id.partition),

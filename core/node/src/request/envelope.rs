@@ -15,7 +15,7 @@ use ottla_protocol::{
 use super::RequestContext;
 
 /// The error for an unreadable request inside a valid envelope, as in Kafka.
-pub const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
+pub(crate) const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
 
 #[cfg(test)]
 mod tests;
@@ -46,7 +46,7 @@ const FORWARDABLE: [ApiKey; 21] = [
 ];
 
 /// Tells whether a broker may forward this API's requests to the controller in an Envelope request.
-pub fn is_forwardable(api: ApiKey) -> bool {
+pub(crate) fn is_forwardable(api: ApiKey) -> bool {
     FORWARDABLE.contains(&api)
 }
 

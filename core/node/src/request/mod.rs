@@ -8,4 +8,4 @@ mod error;
 pub(crate) mod repeats;
 
 pub use context::RequestContext;
-pub use error::ApiError;
+pub(crate) use error::ApiError;

@@ -16,13 +16,13 @@ pub(crate) struct Mentions<K>(BTreeMap<K, usize>);
 
 impl<K: Ord> Mentions<K> {
     /// Creates an empty counter of how often a request names each key.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(BTreeMap::new())
     }
 
     /// Counts a mention of `key` in a request, and tells whether to answer it. Only the first
     /// `MENTIONS_MAX` mentions are answered, so that repeating a name cannot inflate the response.
-    pub fn admit(&mut self, key: K) -> bool {
+    pub(crate) fn admit(&mut self, key: K) -> bool {
         let count = self.0.entry(key).or_insert(0);
         *count = count.saturating_add(1);
         *count <= MENTIONS_MAX

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-pub use ottla_auth::oauth::{JWKS_URL, Signers, decode, expiry, unsigned_token};
+pub use ottla_auth::oauth::{JWKS_URL, Signers, decode, expiry};
 use ottla_auth::oauth::{json, time};
-use ottla_base::json::Json;
 use ottla_base::time::Timestamp;
+use serde_json::Value;
 
 use super::jaas::Module;
 use super::{Keys, User};
@@ -26,7 +26,7 @@ pub(super) struct Validator {
 impl Validator {
     /// Creates the validator of OAUTHBEARER tokens from the `sasl.oauthbearer.*` settings. Fails
     /// without signing keys in `signers`, unless the JAAS `module` asks for unsecured tokens.
-    pub fn new(
+    pub(crate) fn new(
         keys: &Keys,
         module: Option<&Module>,
         signers: Option<Arc<dyn Signers>>,
@@ -68,12 +68,12 @@ impl Validator {
     }
 
     /// Returns whether this validator expects unsigned tokens.
-    pub fn is_unsigned(&self) -> bool {
+    pub(crate) fn is_unsigned(&self) -> bool {
         self.signers.is_none()
     }
 
     /// Validates a token and returns its user. The error is for the operator, not for the client.
-    pub fn validate(&self, token: &str, now: Timestamp) -> Result<User, &'static str> {
+    pub(crate) fn validate(&self, token: &str, now: Timestamp) -> Result<User, &'static str> {
         let claims = self
             .signed_claims(token)
             .ok_or("the token is not signed by a known key")?;
@@ -88,26 +88,26 @@ impl Validator {
             return Err("the token has no iat");
         }
 
-        if self.issuer.is_some() && claims.text("iss") != self.issuer.as_deref() {
+        if self.issuer.is_some() && claims["iss"].as_str() != self.issuer.as_deref() {
             return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
         }
 
         let is_expected =
-            |one: &Json| matches!(one, Json::Text(name) if self.audiences.contains(name));
+            |one: &Value| matches!(one, Value::String(name) if self.audiences.contains(name));
         let is_meant = match claims.get("aud") {
             _ if self.is_unsigned() || self.allows_any_audience && self.audiences.is_empty() => {
                 true
             }
             None => self.audiences.is_empty(),
-            Some(Json::List(audiences)) => audiences.iter().any(is_expected),
+            Some(Value::Array(audiences)) => audiences.iter().any(is_expected),
             Some(audience) => is_expected(audience),
         };
         if !is_meant {
             return Err("the token's aud is not in sasl.oauthbearer.expected.audience");
         }
 
-        let subject = claims
-            .text(&self.subject_claim)
+        let subject = claims[&self.subject_claim]
+            .as_str()
             .filter(|name| !name.trim().is_empty());
         Ok(User {
             expires: Some(expires),
@@ -117,20 +117,23 @@ impl Validator {
 
     /// Returns the token's claims if its signature is valid, or if it is unsigned and no signers
     /// are configured.
-    fn signed_claims(&self, token: &str) -> Option<Json> {
+    fn signed_claims(&self, token: &str) -> Option<Value> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header = json(header)?;
         let signature = decode(signature)?;
-        let algorithm = header.text("alg")?;
+        let algorithm = header["alg"].as_str()?;
         if header.get("crit").is_some() {
             return None;
         }
 
         let is_signed = match &self.signers {
-            Some(signers) => {
-                signers.have_signed(algorithm, header.text("kid"), signed.as_bytes(), &signature)
-            }
+            Some(signers) => signers.have_signed(
+                algorithm,
+                header["kid"].as_str(),
+                signed.as_bytes(),
+                &signature,
+            ),
             None => algorithm == "none" && signature.is_empty(),
         };
         is_signed.then(|| json(claims)).flatten()

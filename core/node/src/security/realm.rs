@@ -72,7 +72,7 @@ pub(crate) struct Rejection {
 
 impl Rejection {
     /// Creates an authentication failure with this message for the client.
-    pub fn saying(sentence: impl Into<String>) -> Self {
+    pub(crate) fn saying(sentence: impl Into<String>) -> Self {
         Self {
             sentence: Some(sentence.into()),
             cause: None,
@@ -219,12 +219,12 @@ impl Realm {
 
 impl Exchange {
     /// Starts the server's side of a SASL authentication with this mechanism.
-    pub fn new(mechanism: Mechanism) -> Self {
+    pub(crate) fn new(mechanism: Mechanism) -> Self {
         Self(Stage::Begun(mechanism))
     }
 
     /// Handles a client's message. Returns the response and, once the login is complete, the user.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         realm: &Realm,
         known: SaslContext<'_>,

@@ -174,7 +174,7 @@ fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
     let module = Module::find(&keys, &[], Mechanism::OAuthBearer)
         .unwrap()
         .unwrap();
-    let token = oauth::unsigned_token(&module, 0).unwrap();
+    let token = ottla_auth::oauth::unsigned_token(&module, 0).unwrap();
     let user = realm.check_token(&token, 600_000).unwrap();
     assert_eq!(user.principal, "User:kim");
     assert_eq!(

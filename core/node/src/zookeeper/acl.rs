@@ -10,34 +10,34 @@ use sha1::{Digest as _, Sha1};
 use super::error::Code;
 use super::jute::{Malformed, Reader, Writer};
 
-pub const READ: i32 = 1;
-pub const WRITE: i32 = 2;
-pub const CREATE: i32 = 4;
-pub const DELETE: i32 = 8;
-pub const ADMIN: i32 = 16;
+pub(crate) const READ: i32 = 1;
+pub(crate) const WRITE: i32 = 2;
+pub(crate) const CREATE: i32 = 4;
+pub(crate) const DELETE: i32 = 8;
+pub(crate) const ADMIN: i32 = 16;
 const ALL: i32 = READ | WRITE | CREATE | DELETE | ADMIN;
 
 /// A ZooKeeper ACL identity: an authentication scheme and a name within it, such as `world:anyone`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Id {
+pub(crate) struct Id {
     pub scheme: String,
     pub id: String,
 }
 
 /// One entry of a znode's ACL: an identity and the permissions granted to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl {
+pub(crate) struct Acl {
     /// A sum of [`READ`] and the others.
     pub perms: i32,
     pub id: Id,
 }
 
 /// The ACL of a znode. A child shares its parent's list if they are equal.
-pub type Acls = Arc<[Acl]>;
+pub(crate) type Acls = Arc<[Acl]>;
 
 impl Id {
     /// Creates the identity in a ZooKeeper ACL, such as the id `anyone` of the scheme `world`.
-    pub fn new(scheme: &str, id: impl Into<String>) -> Self {
+    pub(crate) fn new(scheme: &str, id: impl Into<String>) -> Self {
         Self {
             scheme: scheme.to_owned(),
             id: id.into(),
@@ -45,7 +45,7 @@ impl Id {
     }
 
     /// Decodes the identity in a ZooKeeper ACL: a scheme and an id, such as `world` and `anyone`.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             scheme: reader.string()?.to_owned(),
             id: reader.string()?.to_owned(),
@@ -53,13 +53,13 @@ impl Id {
     }
 
     /// Encodes this ACL identity as two strings: its scheme and its id.
-    pub fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         writer.string(&self.scheme).string(&self.id);
     }
 
     /// Returns this ZooKeeper identity's user name, for a `whoAmI` response. For a `digest`
     /// identity, `user:hash`, the hash is left out.
-    pub fn user(&self) -> &str {
+    pub(crate) fn user(&self) -> &str {
         match self.scheme.as_str() {
             "digest" => self.id.split(':').next().unwrap_or_default(),
             _ => &self.id,
@@ -94,7 +94,7 @@ impl Id {
 
 impl Acl {
     /// Decodes one ZooKeeper ACL entry: its permission bits, then the identity that they apply to.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             perms: reader.int()?,
             id: Id::read(reader)?,
@@ -105,7 +105,7 @@ impl Acl {
     /// the Python client kazoo sends a null id for `auth`. As in Apache ZooKeeper, two cases fail:
     /// a null id for `world`, `digest` or `ip`, and a null in an entry that could duplicate an
     /// earlier entry.
-    pub fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
+    pub(crate) fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut asked: Vec<Self> = Vec::new();
         reader.vector(|reader| {
             let perms = reader.int()?;
@@ -130,13 +130,13 @@ impl Acl {
     }
 
     /// Encodes this ACL entry in ZooKeeper's wire format: its permissions, then its identity.
-    pub fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         self.id.write(writer.int(self.perms));
     }
 }
 
 /// Returns the ACL that gives everyone all permissions.
-pub fn open() -> Acls {
+pub(crate) fn open() -> Acls {
     Arc::new([Acl {
         perms: ALL,
         id: Id::new("world", "anyone"),
@@ -144,13 +144,13 @@ pub fn open() -> Acls {
 }
 
 /// Tells whether an ACL gives everyone all permissions.
-pub fn is_open(acls: &[Acl]) -> bool {
+pub(crate) fn is_open(acls: &[Acl]) -> bool {
     acls.iter()
         .any(|acl| acl.perms & ALL == ALL && acl.id.is_anyone())
 }
 
 /// Returns the ACL that lets everyone read.
-pub fn read_only() -> Acls {
+pub(crate) fn read_only() -> Acls {
     Arc::new([Acl {
         perms: READ,
         id: Id::new("world", "anyone"),
@@ -158,7 +158,7 @@ pub fn read_only() -> Acls {
 }
 
 /// Checks that a client with the identities `ids` has at least one of `perms`.
-pub fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
+pub(crate) fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
     let allows = |acl: &Acl| {
         acl.perms & perms != 0
             && (acl.id.is_anyone() || ids.iter().any(|client| acl.id.matches(client)))
@@ -173,7 +173,7 @@ pub fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
 /// Validates the ACL entries that a ZooKeeper client requests, and drops duplicates. The scheme
 /// `auth` means "whoever I am logged in as", so such an entry is expanded to the client's `digest`
 /// identities in `ids`.
-pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
+pub(crate) fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     for (at, acl) in asked.iter().enumerate() {
         if asked.iter().take(at).any(|earlier| earlier == acl) {
@@ -207,7 +207,7 @@ pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
 /// Handles ZooKeeper's `addauth`, and returns the identity that the client gains. The scheme
 /// `digest` derives it from the `user:password` in `auth`, and `ip` uses `host`. Any other scheme
 /// fails.
-pub fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id, Code> {
+pub(crate) fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id, Code> {
     match scheme {
         "digest" => {
             let auth = auth.ok_or(Code::AuthFailed)?;
@@ -224,7 +224,7 @@ pub fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id,
 }
 
 /// Hides password digests, for a client that may read an ACL but not change it.
-pub fn masked(acls: &[Acl]) -> Vec<Acl> {
+pub(crate) fn masked(acls: &[Acl]) -> Vec<Acl> {
     let mask = |acl: &Acl| {
         let mut acl = acl.clone();
         if acl.id.scheme == "digest" {
@@ -272,12 +272,12 @@ fn is_in_network(address: &str, text: &str) -> bool {
 }
 
 /// Encodes bytes as base64 (RFC 4648).
-pub fn base64(bytes: &[u8]) -> String {
+pub(crate) fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 
 /// Decodes base64, with or without padding. Returns `None` if the text is invalid.
-pub fn from_base64(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
     let lenient = GeneralPurpose::new(
         &base64::alphabet::STANDARD,
         NO_PAD.with_decode_allow_trailing_bits(true),

@@ -19,7 +19,7 @@ const NOTIFICATION: i32 = -1;
 const SYNC_CONNECTED: i32 = 3;
 
 /// Encodes a reply: the header, then the body unless it is an error.
-pub fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
+pub(crate) fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
     let mut frame = Writer::default();
     let (error, body) = match body {
         Ok(body) => (0, body.into_bytes()),
@@ -34,7 +34,7 @@ pub fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
 /// Encodes a ConnectResponse from a session's id, timeout and password. `None` tells the client
 /// that its session has expired. `knows_read_only` says that the client expects the trailing
 /// `readOnly` field.
-pub fn connected(
+pub(crate) fn connected(
     session: Option<(i64, i32, [u8; PASSWORD_BYTES])>,
     knows_read_only: bool,
 ) -> Bytes {
@@ -52,7 +52,7 @@ pub fn connected(
 }
 
 /// Encodes a watch notification.
-pub fn event(zxid: i64, event: EventType, path: &str) -> Bytes {
+pub(crate) fn event(zxid: i64, event: EventType, path: &str) -> Bytes {
     let mut body = Writer::default();
     body.int(event as i32).int(SYNC_CONNECTED).string(path);
     reply(NOTIFICATION, zxid, Ok(body))
@@ -60,7 +60,7 @@ pub fn event(zxid: i64, event: EventType, path: &str) -> Bytes {
 
 /// Encodes the response body for a ZooKeeper write or `multi` request. `done` holds each
 /// operation's result.
-pub fn written(done: &[Done], is_multi: bool) -> Writer {
+pub(crate) fn written(done: &[Done], is_multi: bool) -> Writer {
     let mut body = Writer::default();
     for one in done {
         if is_multi {
@@ -116,7 +116,7 @@ fn write_multi_end(body: &mut Writer) {
 
 /// Serves a read from this server's tree, and updates the client's watches. Events that a
 /// reconnecting client has missed go to `missed`, to be sent before the response.
-pub fn read(
+pub(crate) fn read(
     connection: ConnectionId,
     client: &Client,
     tree: &Tree,

@@ -11,7 +11,7 @@ use crate::config::zookeeper::CHROOT_MARK;
 
 /// Returns the cluster's ZooKeeper chroot, such as `/kafka`, if it has one. A special znode stores
 /// it, as the first broker was configured.
-pub fn of(tree: &Tree) -> Option<&str> {
+pub(crate) fn of(tree: &Tree) -> Option<&str> {
     let data = tree.get(CHROOT_MARK)?.data.as_deref()?;
     std::str::from_utf8(data)
         .ok()
@@ -20,7 +20,7 @@ pub fn of(tree: &Tree) -> Option<&str> {
 
 /// Removes the `chroot` prefix from a ZooKeeper request's paths. Returns whether any path had the
 /// prefix.
-pub fn leave(chroot: &str, request: &mut Request) -> bool {
+pub(crate) fn leave(chroot: &str, request: &mut Request) -> bool {
     match &mut request.body {
         Body::Write { operations, .. } => any_exhaustive(
             operations
@@ -89,7 +89,7 @@ fn strip(chroot: &str, path: &mut String) -> bool {
 
 /// Prefixes a stored znode path with the client's `chroot`, if any. For example, `/brokers` becomes
 /// `/kafka/brokers`.
-pub fn shown(chroot: Option<&str>, path: &str) -> String {
+pub(crate) fn shown(chroot: Option<&str>, path: &str) -> String {
     match chroot {
         Some(chroot) if path == "/" => chroot.to_owned(),
         chroot => format!("{}{path}", chroot.unwrap_or_default()),
@@ -97,7 +97,7 @@ pub fn shown(chroot: Option<&str>, path: &str) -> String {
 }
 
 /// Prefixes `chroot` to the path of each created znode in `done`, the results of a write.
-pub fn show(chroot: &str, done: &mut [Done]) {
+pub(crate) fn show(chroot: &str, done: &mut [Done]) {
     for one in done {
         if let Done::Created { path, .. } = one {
             *path = shown(Some(chroot), path);

@@ -12,7 +12,7 @@ use super::request::{Connect, Request};
 /// The server's state for one ZooKeeper client connection: its session, identities and pending
 /// requests.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     /// The client's address.
     pub host: String,
     /// The client's authenticated identities.
@@ -35,7 +35,7 @@ pub struct Client {
 
 /// A connection's progress towards an open session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// The client has sent nothing yet.
     Stranger,
     /// The ConnectRequest has arrived, and waits for a leader.
@@ -54,7 +54,7 @@ pub enum Phase {
 /// A ZooKeeper client's request that was submitted to the quorum leader, and whose response has not
 /// been sent to the client yet.
 #[derive(Clone, Debug)]
-pub struct Written {
+pub(crate) struct Written {
     /// The request number in the token that the outcome will carry.
     pub number: u64,
     pub since: Instant,
@@ -65,7 +65,7 @@ pub struct Written {
 /// The kind of a ZooKeeper client's pending request, such as a write or a sync, with the details
 /// needed to build its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub(crate) enum Asked {
     Session,
     /// A sync, after which the tree tells whether the session of a client without a login exists.
     Lookup(Connect),
@@ -85,20 +85,20 @@ pub enum Asked {
 
 /// Statistics of one connection (for `cons` and `stat`) or of all (for `srvr` and `mntr`).
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// The wall-clock time at which counting began, in ms.
     pub since: i64,
     pub received: u64,
     pub sent: u64,
-    pub last_xid: i32,
-    pub last_zxid: i64,
-    pub last_response: i64,
+    pub(crate) last_xid: i32,
+    pub(crate) last_zxid: i64,
+    pub(crate) last_response: i64,
     pub latency: Latency,
 }
 
 /// Request latencies, in ms.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Latency {
+pub(crate) struct Latency {
     pub last: i64,
     pub min: i64,
     pub max: i64,
@@ -109,7 +109,7 @@ pub struct Latency {
 impl Client {
     /// Creates the server's state for a client that has just connected from `host` and has no
     /// session yet.
-    pub fn new(now: Now, host: &str) -> Self {
+    pub(crate) fn new(now: Now, host: &str) -> Self {
         Self {
             host: host.to_owned(),
             ids: vec![Id::new("ip", host)],
@@ -130,7 +130,7 @@ impl Client {
 
     /// Records that a request of this client has been waiting for the ZooKeeper leader from the
     /// time `since`. Returns the number by which the leader's result is matched to the request.
-    pub fn asked(&mut self, since: Instant, request: Asked) -> u64 {
+    pub(crate) fn asked(&mut self, since: Instant, request: Asked) -> u64 {
         let number = self.next_write;
         self.next_write = number.saturating_add(1);
         self.writes.push_back(Written {
@@ -144,7 +144,7 @@ impl Client {
 
     /// Stores the result that the quorum leader has returned for this client's pending request
     /// `number`.
-    pub fn answered(&mut self, number: u64, outcome: Outcome) {
+    pub(crate) fn answered(&mut self, number: u64, outcome: Outcome) {
         if let Some(written) = self
             .writes
             .iter_mut()
@@ -157,7 +157,7 @@ impl Client {
     /// Takes the client's oldest pending write if its response can be sent. That is so once the
     /// leader has returned the write's result and this server has applied the write. `zxid` is the
     /// last transaction that this server has applied.
-    pub fn next_answered(&mut self, zxid: i64) -> Option<Written> {
+    pub(crate) fn next_answered(&mut self, zxid: i64) -> Option<Written> {
         let is_ready = |written: &mut Written| {
             written
                 .outcome
@@ -168,19 +168,19 @@ impl Client {
     }
 
     /// Tells whether the ZooKeeper client has yet to send its first message on this connection.
-    pub fn is_stranger(&self) -> bool {
+    pub(crate) fn is_stranger(&self) -> bool {
         self.phase == Phase::Stranger
     }
 
     /// Counts the requests that have no response yet.
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.waiting.len().saturating_add(self.writes.len())
     }
 
     /// Tells whether this ZooKeeper client's next write must wait for the Kafka controller. It must
     /// if its latest pending write changes Kafka's metadata znodes, since the controller may have
     /// to carry that out first.
-    pub fn waits_for_controller(&self) -> bool {
+    pub(crate) fn waits_for_controller(&self) -> bool {
         self.writes.back().is_some_and(|last| {
             matches!(
                 last.request,
@@ -193,7 +193,7 @@ impl Client {
     }
 
     /// Tells whether the client has asked to close its session.
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         self.writes
             .iter()
             .any(|written| matches!(written.request, Asked::Close { .. }))
@@ -203,7 +203,7 @@ impl Client {
 impl Counters {
     /// Updates the ZooKeeper server's statistics for a response to request `xid` that took `ms`
     /// milliseconds.
-    pub fn replied(&mut self, now: Now, ms: i64, xid: i32, zxid: i64) {
+    pub(crate) fn replied(&mut self, now: Now, ms: i64, xid: i32, zxid: i64) {
         self.last_response = now.monotonic.ms_since(Instant(0));
         self.last_xid = xid;
         self.last_zxid = zxid;
@@ -213,7 +213,7 @@ impl Counters {
 
 impl Latency {
     /// Records one request's latency.
-    pub fn add(&mut self, ms: i64) {
+    pub(crate) fn add(&mut self, ms: i64) {
         self.min = if self.count == 0 {
             ms
         } else {
@@ -226,7 +226,7 @@ impl Latency {
     }
 
     /// Returns the mean request latency in ms, or 0 if there were no requests.
-    pub fn average(&self) -> f64 {
+    pub(crate) fn average(&self) -> f64 {
         self.total as f64 / f64::from(self.count.max(1))
     }
 }

@@ -31,12 +31,12 @@ const MIRRORED_MAX: usize = 10_000;
 const SESSION_MARK: i64 = 1 << 56;
 
 /// The upper byte of a session id that was given out before the login. The rest is random.
-pub const PROMISED_SESSION_MARK: i64 = 2 << 56;
+pub(crate) const PROMISED_SESSION_MARK: i64 = 2 << 56;
 
 /// A request for the ZooKeeper ensemble's leader to carry out, such as opening a session or writing
 /// znodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub(crate) enum Ask {
     OpenSession {
         timeout_ms: i32,
     },
@@ -74,14 +74,14 @@ pub enum Ask {
 /// The ensemble leader's response to a request, with a zxid. A server must have applied that zxid
 /// before it sends the response to its client.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub zxid: i64,
     pub answer: Answer,
 }
 
 /// The ensemble leader's response to a request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub(crate) enum Answer {
     Session {
         id: i64,
         timeout_ms: i32,
@@ -97,7 +97,7 @@ pub enum Answer {
 /// The state, besides the znode tree, that the ZooKeeper leader needs to decide on writes. It holds
 /// the sessions' deadlines and the Kafka metadata that is mirrored into znodes.
 #[derive(Clone, Debug)]
-pub struct Decisions {
+pub(crate) struct Decisions {
     epoch: i32,
     metadata: Arc<Published>,
     /// The metadata that Kafka's znodes show, or will once all changes are made. Without a session
@@ -125,7 +125,7 @@ struct LiveSession {
 impl Ask {
     /// Tells whether this ZooKeeper request writes to a znode that represents Kafka's metadata.
     /// Such a write may need a decision by the Kafka controller.
-    pub fn is_kafkas(&self) -> bool {
+    pub(crate) fn is_kafkas(&self) -> bool {
         matches!(self, Self::Write { operations, .. } if operations.iter().any(|one| one.as_kafkas().is_some()))
     }
 }
@@ -133,7 +133,7 @@ impl Ask {
 impl Decisions {
     /// Creates the state with which the ZooKeeper ensemble's leader decides requests during
     /// `epoch`.
-    pub fn new(epoch: i32, metadata: Arc<Published>) -> Self {
+    pub(crate) fn new(epoch: i32, metadata: Arc<Published>) -> Self {
         Self {
             epoch,
             metadata,
@@ -148,7 +148,7 @@ impl Decisions {
 
     /// Takes newly committed Kafka metadata, and queues updates to the znodes that expose it to
     /// ZooKeeper clients. The znodes are kept up to date only while some client has a session.
-    pub fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
+    pub(crate) fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
         self.metadata = metadata;
         if let Some(before) = self.mirrored.take()
             && !self.alive.is_empty()
@@ -163,7 +163,7 @@ impl Decisions {
 
     /// Starts mirroring the cluster metadata into the znodes that a ZooKeeper-based Kafka would
     /// have, because a client is about to read them.
-    pub fn open_mirror(&mut self, tree: &Tree) {
+    pub(crate) fn open_mirror(&mut self, tree: &Tree) {
         if self.mirrored.is_none() && self.metadata.offset >= tree.metadata_offset.max(0) {
             self.changes = kafka_tree::everything(tree, &self.metadata).into();
             self.mirrored = Some(self.metadata.image.clone());
@@ -171,7 +171,7 @@ impl Decisions {
     }
 
     /// Tells whether any changes to Kafka's metadata have yet to be copied into znodes.
-    pub fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
 
@@ -221,7 +221,7 @@ impl Decisions {
 
     /// Restarts the timeout of the ZooKeeper session `id`, because its client has shown that it is
     /// alive.
-    pub fn heard(&mut self, now: Instant, id: i64) {
+    pub(crate) fn heard(&mut self, now: Instant, id: i64) {
         if let Some(alive) = self.alive.get_mut(&id) {
             alive.until = now.plus_ms(alive.timeout_ms.into());
         }
@@ -320,7 +320,7 @@ impl Decisions {
 }
 
 /// Generates the random password with which a ZooKeeper client can resume its session.
-pub fn session_password(rng: &mut Rng) -> [u8; PASSWORD_BYTES] {
+pub(crate) fn session_password(rng: &mut Rng) -> [u8; PASSWORD_BYTES] {
     (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
 }
 

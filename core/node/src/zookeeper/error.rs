@@ -2,7 +2,7 @@
 
 /// A ZooKeeper error code, numbered as in `KeeperException.Code`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Code {
+pub(crate) enum Code {
     /// The result of the operations that follow a failed one in a multi.
     RuntimeInconsistency = -2,
     /// The server is not ready to write.
@@ -27,12 +27,12 @@ pub enum Code {
 
 impl Code {
     /// Returns the code's number on the wire.
-    pub const fn number(self) -> i32 {
+    pub(crate) const fn number(self) -> i32 {
         self as i32
     }
 
     /// Returns the code with this number on the wire, if it is known.
-    pub fn from_number(number: i32) -> Option<Self> {
+    pub(crate) fn from_number(number: i32) -> Option<Self> {
         const ALL: [Code; 17] = [
             Code::RuntimeInconsistency,
             Code::ConnectionLoss,
@@ -57,7 +57,7 @@ impl Code {
 
     /// Tells whether this ZooKeeper error forces the client to reconnect. That holds for
     /// `ConnectionLoss`, where a write's outcome is unknown, and for `SessionMoved`.
-    pub const fn ends_connection(self) -> bool {
+    pub(crate) const fn ends_connection(self) -> bool {
         matches!(self, Self::ConnectionLoss | Self::SessionMoved)
     }
 }

@@ -32,7 +32,7 @@ const METADATA_MS: i64 = 2_000;
 /// The ZooKeeper server's pending requests to the Kafka controller, which carry out clients' writes
 /// to Kafka's znodes.
 #[derive(Clone, Debug, Default)]
-pub struct ControllerRequests {
+pub(crate) struct ControllerRequests {
     next: u64,
     open: BTreeMap<u64, NextStep>,
     /// The time at which to retry the tasks that clients left in znodes, after no controller was
@@ -48,7 +48,7 @@ type ClientWrite = (Token, String, Done);
 /// The action that the ZooKeeper server takes once the Kafka controller has responded to one of its
 /// requests.
 #[derive(Clone, Debug)]
-pub enum NextStep {
+pub(crate) enum NextStep {
     /// Send the remaining requests, then respond to the client's write.
     Answer(VecDeque<ControllerRequest>, ClientWrite),
     /// Respond to the client once this node's metadata has reached the reported high watermark.
@@ -70,7 +70,7 @@ impl ControllerRequests {
     }
 
     /// Returns the time of the next retry or timeout.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.behind
             .iter()
             .map(|(_, until, ..)| *until)

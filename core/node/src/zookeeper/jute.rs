@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string that may be null, as any string of a client may.
-    pub fn nullable_string(&mut self) -> Result<Option<&'a str>, Malformed> {
+    pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, Malformed> {
         self.buffer()?
             .map(std::str::from_utf8)
             .transpose()
@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
     /// Reads a length-prefixed vector, decoding each element with `read`. A length of −1 gives
     /// `None`, and any other negative length an empty vector. A huge length is harmless, since
     /// reading fails at the frame's end.
-    pub fn nullable_vector<T>(
+    pub(crate) fn nullable_vector<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Option<Vec<T>>, Malformed> {

@@ -17,7 +17,7 @@ use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 /// Envelope requests (KIP-590) to the peers' controller listeners. Only Ottla accepts them, not
 /// Apache Kafka's controllers.
 #[derive(Clone, Debug)]
-pub struct Links {
+pub(crate) struct Links {
     network: Network,
     sent: SmallMap<RequestId, InFlightRequest>,
 }
@@ -35,7 +35,7 @@ enum InFlightRequest {
 /// A response from another ZooKeeper server, either to a Raft request or to a batch of requests
 /// forwarded to the leader.
 #[derive(Clone, Debug)]
-pub enum Answered {
+pub(crate) enum Answered {
     Quorum(QuorumEvent),
     /// A batch's number and outcomes; `None` if the peer is unreachable or does not lead.
     Batch(u64, Option<Vec<Outcome>>),
@@ -44,7 +44,7 @@ pub enum Answered {
 impl Links {
     /// Creates the ZooKeeper server's network client for requests to other nodes, with no
     /// connections yet.
-    pub fn new(node_id: i32) -> Self {
+    pub(crate) fn new(node_id: i32) -> Self {
         Self {
             network: Network::new(format!("zookeeper-{node_id}")),
             sent: SmallMap::new(),
@@ -52,7 +52,7 @@ impl Links {
     }
 
     /// Sends a Raft request to another replica.
-    pub fn ask(
+    pub(crate) fn ask(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -91,7 +91,7 @@ impl Links {
 
     /// Forwards a batch of client requests to the ZooKeeper leader `to`. `lane` selects one of the
     /// connections to that leader, and `number` identifies the batch when the response arrives.
-    pub fn pass_on(
+    pub(crate) fn pass_on(
         &mut self,
         now: Instant,
         to: &Peer,
@@ -126,28 +126,28 @@ impl Links {
     }
 
     /// Handles a network event on one of this ZooKeeper server's connections to its peers.
-    pub fn handle(&mut self, event: LinkEvent) {
+    pub(crate) fn handle(&mut self, event: LinkEvent) {
         self.network.handle(event);
     }
 
     /// Runs the due timers, such as request timeouts, of the connections to other nodes.
-    pub fn tick(&mut self, now: Instant) {
+    pub(crate) fn tick(&mut self, now: Instant) {
         self.network.tick(now);
     }
 
     /// Returns when the next timer of the connections to other nodes is due, if any.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.network.deadline()
     }
 
     /// Takes the pending opens, sends and closes on these connections, which the caller must
     /// perform.
-    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }
 
     /// Takes and decodes the responses that have arrived from other servers.
-    pub fn take_answers(&mut self) -> Vec<Answered> {
+    pub(crate) fn take_answers(&mut self) -> Vec<Answered> {
         let replies = self.network.take_replies().into_iter();
         replies
             .filter_map(|reply| Some(decode_reply(self.sent.remove(&reply.id)?, reply)))

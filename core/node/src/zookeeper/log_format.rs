@@ -2,8 +2,8 @@
 
 use ottla_base::time::Timestamp;
 use ottla_log::LogStore;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_protocol::Bytes;
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, batches};
 
 use super::decisions::Decisions;
 use super::transaction::{self, Transaction};
@@ -16,7 +16,7 @@ use crate::replicated_log::{LogFormat, Replayed};
 /// partitions.
 pub const DIR: &str = "zookeeper";
 /// The topic name by which replicas refer to the znodes' log.
-pub const TOPIC: &str = "__ottla_zookeeper";
+pub(crate) const TOPIC: &str = "__ottla_zookeeper";
 /// The size in bytes past which a snapshot begins a new batch.
 const SNAPSHOT_BATCH_BYTES: usize = 1 << 20;
 
@@ -80,7 +80,7 @@ impl LogFormat for Decisions {
 
 /// Applies the znode transactions in record batches, which were read from offset `from` of the log,
 /// to the tree.
-pub fn replay(
+pub(crate) fn replay(
     tree: &mut Tree,
     bytes: &Bytes,
     compressors: &Compressors,
@@ -99,7 +99,12 @@ fn new_batch(base_offset: i64, epoch: i32) -> BatchBuilder {
 }
 
 /// Encodes the znode tree as the contents of a Raft snapshot file, including its header and footer.
-pub fn write_snapshot(checkpoint: &Checkpoint, tree: &Tree, epoch: i32, now: i64) -> Vec<u8> {
+pub(crate) fn write_snapshot(
+    checkpoint: &Checkpoint,
+    tree: &Tree,
+    epoch: i32,
+    now: i64,
+) -> Vec<u8> {
     let (mut bytes, base_offset) = checkpoint.header(epoch, now);
     let mut batch = new_batch(base_offset, epoch);
     for record in transaction::to_records(tree) {
@@ -120,7 +125,7 @@ pub fn write_snapshot(checkpoint: &Checkpoint, tree: &Tree, epoch: i32, now: i64
 
 /// Loads the znode tree from the snapshot `id` in `dir`. A snapshot that ends at offset 0 gives the
 /// initial tree.
-pub fn load_snapshot<S: LogStore>(
+pub(crate) fn load_snapshot<S: LogStore>(
     store: &mut S,
     dir: &str,
     id: SnapshotId,

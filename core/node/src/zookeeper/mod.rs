@@ -53,14 +53,14 @@ pub(crate) mod wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 
 use self::client::{Client, Counters};
 use self::decisions::{Answer, Outcome};
@@ -69,7 +69,6 @@ pub use self::kafka_tree::znodes;
 pub use self::log_format::DIR;
 use self::replica::{Replica, ReplicaEvent};
 pub use self::request::op;
-pub use self::serving::WORD_ANSWERED;
 use self::transaction::{Change, Transaction};
 use self::tree::Tree;
 use self::watches::{EventType, Watches};

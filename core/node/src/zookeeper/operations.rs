@@ -18,14 +18,14 @@ const SPECIAL: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", quota::QUOTA
 /// The client behind a ZooKeeper request: its session id, and the authenticated identities that are
 /// checked against ACLs.
 #[derive(Clone, Copy, Debug)]
-pub struct Requester<'a> {
+pub(crate) struct Requester<'a> {
     pub session: i64,
     pub ids: &'a [Id],
 }
 
 /// The result of one ZooKeeper write operation, such as creating or deleting a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Done {
+pub(crate) enum Done {
     Created {
         path: String,
         stat: Stat,
@@ -42,14 +42,14 @@ pub enum Done {
 /// A ZooKeeper transaction under construction, with a working copy of the znode tree that reflects
 /// its changes so far.
 #[derive(Clone, Debug)]
-pub struct Draft {
+pub(crate) struct Draft {
     transaction: Transaction,
     tree: Tree,
 }
 
 impl Draft {
     /// Starts an empty transaction on top of `tree`.
-    pub fn new(tree: &Tree, zxid: i64, time: i64) -> Self {
+    pub(crate) fn new(tree: &Tree, zxid: i64, time: i64) -> Self {
         Self {
             transaction: Transaction {
                 zxid,
@@ -62,7 +62,7 @@ impl Draft {
 
     /// Adds a change to the transaction being built, without validating it. It is also applied to
     /// the working copy of the znode tree.
-    pub fn change(&mut self, change: Change) {
+    pub(crate) fn change(&mut self, change: Change) {
         self.tree
             .replay(self.transaction.zxid, self.transaction.time, &change);
         self.transaction.changes.push(change);
@@ -71,14 +71,14 @@ impl Draft {
     /// Adds the opening of a ZooKeeper session to the transaction being built, and returns the
     /// session's id. `mark` supplies the id's top byte. The rest is the transaction's zxid, which
     /// makes the id unique.
-    pub fn open_session(&mut self, mark: i64, session: Session) -> i64 {
+    pub(crate) fn open_session(&mut self, mark: i64, session: Session) -> i64 {
         let id = mark | self.transaction.zxid;
         self.change(Change::OpenSession { id, session });
         id
     }
 
     /// Closes a session and deletes its ephemeral znodes.
-    pub fn close_session(&mut self, id: i64) {
+    pub(crate) fn close_session(&mut self, id: i64) {
         let ephemerals: Vec<_> = self.tree.ephemerals(id).map(str::to_owned).collect();
         ephemerals
             .into_iter()
@@ -88,7 +88,7 @@ impl Draft {
 
     /// Creates, updates, removes or moves one of the znodes that present Kafka's cluster metadata
     /// to ZooKeeper clients.
-    pub fn mirror(&mut self, change: kafka_tree::Change) {
+    pub(crate) fn mirror(&mut self, change: kafka_tree::Change) {
         match change {
             kafka_tree::Change::Put { path, data } => {
                 let data = Some(data).filter(|data| !data.is_empty());
@@ -136,7 +136,7 @@ impl Draft {
 
     /// Adds the deletion of the znode at `path` and all its descendants to the transaction being
     /// built. Does nothing if there is no such znode.
-    pub fn remove(&mut self, path: &str) {
+    pub(crate) fn remove(&mut self, path: &str) {
         let gone: Vec<String> = self.tree.below(path).collect();
         gone.into_iter()
             .rev()
@@ -144,24 +144,28 @@ impl Draft {
     }
 
     /// Tells whether the draft has no changes.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.transaction.changes.is_empty()
     }
 
     /// Returns the tree with the draft's changes applied.
-    pub fn tree(&self) -> &Tree {
+    pub(crate) fn tree(&self) -> &Tree {
         &self.tree
     }
 
     /// Returns the changes collected in this draft as one ZooKeeper transaction, or `None` if there
     /// are none.
-    pub fn finish(self) -> Option<Transaction> {
+    pub(crate) fn finish(self) -> Option<Transaction> {
         Some(self.transaction).filter(|transaction| !transaction.changes.is_empty())
     }
 
     /// Validates a client's operation, such as creating a znode, and checks its permissions. Then
     /// adds the resulting change to the transaction being built.
-    pub fn perform(&mut self, asker: Requester<'_>, operation: &Operation) -> Result<Done, Code> {
+    pub(crate) fn perform(
+        &mut self,
+        asker: Requester<'_>,
+        operation: &Operation,
+    ) -> Result<Done, Code> {
         match operation {
             Operation::Create {
                 path,

@@ -24,7 +24,7 @@ const CONTROLLER_TIMEOUT_MS: i64 = 60_000;
 
 /// A follower's queues of requests and session heartbeats for the leader.
 #[derive(Clone, Debug, Default)]
-pub struct ForwardingQueues {
+pub(crate) struct ForwardingQueues {
     lanes: SmallMap<Lane, Queue>,
     next: u64,
     /// The sessions whose clients were active and are not yet reported to the leader.
@@ -45,13 +45,13 @@ struct Queue {
 impl ForwardingQueues {
     /// Records activity on a client's ZooKeeper session. The next heartbeat reports this to the
     /// leader, so that the session does not expire.
-    pub fn heard(&mut self, now: Instant, session: i64) {
+    pub(crate) fn heard(&mut self, now: Instant, session: i64) {
         self.heard.insert(session);
         self.since.get_or_insert(now);
     }
 
     /// Queues a client's request to be forwarded to the leader.
-    pub fn push(&mut self, token: Token, ask: Ask) {
+    pub(crate) fn push(&mut self, token: Token, ask: Ask) {
         // The controller's decisions are slow, so they have a lane of their own.
         let lane = if ask.is_kafkas() {
             Lane::PassedOn
@@ -63,7 +63,7 @@ impl ForwardingQueues {
 
     /// Sends the leader a batch on each idle connection that has requests queued or session
     /// heartbeats due.
-    pub fn send(&mut self, now: Instant, server: i32, leader: &Peer, links: &mut Links) {
+    pub(crate) fn send(&mut self, now: Instant, server: i32, leader: &Peer, links: &mut Links) {
         if !self.heard.is_empty() && self.next_beat <= now {
             self.lanes.or_default(Lane::Coordination);
         }
@@ -111,7 +111,7 @@ impl ForwardingQueues {
     /// Handles the leader's answer to the forwarded batch of ZooKeeper requests with the id
     /// `number`. Returns each request's reply token with its outcome. If `outcomes` is `None` or
     /// has the wrong length, every request fails with `ConnectionLoss`.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         number: u64,
         outcomes: Option<Vec<Outcome>>,
@@ -140,7 +140,7 @@ impl ForwardingQueues {
 
     /// Fails every request that this follower has forwarded or queued for the leader, since a
     /// leader change leaves the outcomes unknown. Returns a connection-loss error for each.
-    pub fn give_up(&mut self) -> Vec<(Token, Outcome)> {
+    pub(crate) fn give_up(&mut self) -> Vec<(Token, Outcome)> {
         let mut given_up = Vec::new();
         for queue in self.lanes.values_mut() {
             let (_, tokens, since) = queue.sent.take().unwrap_or_default();
@@ -167,7 +167,7 @@ impl ForwardingQueues {
 
     /// Detects that the ZooKeeper leader has not responded in time. On a timeout, returns `true`,
     /// clears the deadline and drops the session heartbeats that await forwarding.
-    pub fn is_cut_off(&mut self, now: Instant) -> bool {
+    pub(crate) fn is_cut_off(&mut self, now: Instant) -> bool {
         let is_cut_off = self.leader_response_deadline().is_some_and(|at| at <= now);
         if is_cut_off {
             self.forget_clients();
@@ -178,7 +178,7 @@ impl ForwardingQueues {
     /// Discards the ZooKeeper session heartbeats that await forwarding to the leader, and cancels
     /// the timeout for the leader's responses. Call it after disconnecting all clients, or on
     /// becoming the leader.
-    pub fn forget_clients(&mut self) {
+    pub(crate) fn forget_clients(&mut self) {
         self.since = None;
         self.heard.clear();
         self.lanes
@@ -190,7 +190,7 @@ impl ForwardingQueues {
     /// Returns when this ZooKeeper server's forwarding to the leader next needs a timer. That is
     /// when client session heartbeats are due to be forwarded, or when the wait for the leader's
     /// response times out.
-    pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
+    pub(crate) fn deadline(&self, has_leader: bool) -> Option<Instant> {
         let is_busy = self
             .lanes
             .get(&Lane::Coordination)
@@ -217,7 +217,7 @@ fn connection_loss(token: Token) -> (Token, Outcome) {
 /// The batches of ZooKeeper requests that other servers have forwarded to this leader, and that it
 /// has not yet answered.
 #[derive(Clone, Debug, Default)]
-pub struct Batches {
+pub(crate) struct Batches {
     next: u64,
     /// The batches, by the number of their first request.
     open: BTreeMap<u64, PendingBatch>,
@@ -236,7 +236,7 @@ impl Batches {
     /// Starts tracking a batch of `count` ZooKeeper requests that another server has forwarded.
     /// Assigns them consecutive ids, and returns the first. `token` says where to send the batch's
     /// response.
-    pub fn begin(&mut self, token: Token, count: usize) -> u64 {
+    pub(crate) fn begin(&mut self, token: Token, count: usize) -> u64 {
         debug_assert!(
             count > 0,
             "only an outcome removes a batch, and an empty one would get none"
@@ -256,7 +256,11 @@ impl Batches {
     /// Records the outcome of request `number` in a batch that a follower has forwarded. If that
     /// completes the batch, removes it and returns the token for replying to the follower, with all
     /// the outcomes.
-    pub fn answered(&mut self, number: u64, outcome: Outcome) -> Option<(Token, Vec<Outcome>)> {
+    pub(crate) fn answered(
+        &mut self,
+        number: u64,
+        outcome: Outcome,
+    ) -> Option<(Token, Vec<Outcome>)> {
         let (first, open) = self.open.range_mut(..=number).next_back()?;
         let first = *first;
         let at = usize::try_from(number.saturating_sub(first)).ok()?;
@@ -267,7 +271,7 @@ impl Batches {
 
     /// Abandons the batches of ZooKeeper requests that still await an answer, because the leader
     /// has changed. Returns the token with which to reply to each batch.
-    pub fn give_up(&mut self) -> Vec<Token> {
+    pub(crate) fn give_up(&mut self) -> Vec<Token> {
         std::mem::take(&mut self.open)
             .into_values()
             .map(|open| open.token)

@@ -2,12 +2,12 @@
 
 use super::error::Code;
 
-pub const ROOT: &str = "/";
+pub(crate) const ROOT: &str = "/";
 
 /// Checks that a znode path is valid. It must be absolute, without empty, `.` or `..` components.
 /// It must not contain control characters, or other characters that ZooKeeper considers
 /// unprintable.
-pub fn validate(path: &str) -> Result<(), Code> {
+pub(crate) fn validate(path: &str) -> Result<(), Code> {
     let names = path.strip_prefix('/').ok_or(Code::BadArguments)?;
     let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(is_forbidden);
     if names.is_empty() || names.split('/').all(is_name) {
@@ -23,7 +23,7 @@ fn is_forbidden(letter: char) -> bool {
 }
 
 /// Returns the parent's path. The root is its own parent.
-pub fn parent(path: &str) -> &str {
+pub(crate) fn parent(path: &str) -> &str {
     match path.rfind('/') {
         None | Some(0) => ROOT,
         Some(end) => path.get(..end).unwrap_or(ROOT),
@@ -32,24 +32,24 @@ pub fn parent(path: &str) -> &str {
 
 /// Returns a znode's key in the tree: its parent's path and its name, separated by NUL, which no
 /// path contains. So siblings are adjacent, in the order of their names.
-pub fn key(path: &str) -> String {
+pub(crate) fn key(path: &str) -> String {
     let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
     format!("{parent}\0{name}")
 }
 
 /// Converts a znode's key in the tree's map back to its path, by replacing each NUL with `/`.
-pub fn from_key(key: &str) -> String {
+pub(crate) fn from_key(key: &str) -> String {
     key.replace('\0', "/")
 }
 
 /// Returns the prefix under which the znode tree's map stores the direct children of `path`.
-pub fn children_prefix(path: &str) -> String {
+pub(crate) fn children_prefix(path: &str) -> String {
     format!("{}\0", child_prefix(path))
 }
 
 /// Returns `path` with one trailing slash, such as `/a/`. Znodes are keyed by their parent's path,
 /// so this prefix matches the grandchildren of `/a` and everything below them.
-pub fn descendants_prefix(path: &str) -> String {
+pub(crate) fn descendants_prefix(path: &str) -> String {
     format!("{}/", child_prefix(path))
 }
 

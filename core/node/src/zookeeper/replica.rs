@@ -37,7 +37,7 @@ const SEGMENT_BYTES: u64 = 16 << 20;
 const SNAPSHOT_BYTES: u64 = 16 << 20;
 
 /// The token of a request that gets no response.
-pub const NOBODY: Token = Token {
+pub(crate) const NOBODY: Token = Token {
     connection: ConnectionId::ZOOKEEPER,
     request: 0,
 };
@@ -46,7 +46,7 @@ pub const NOBODY: Token = Token {
 /// client requests, and handles them on this node or forwards them to the leader.
 /// [`Replica::take_news`] returns their outcomes and the committed transactions, in order.
 #[derive(Clone, Debug)]
-pub struct Replica<S: LogStore> {
+pub(crate) struct Replica<S: LogStore> {
     log: ReplicatedLog<S, Decisions>,
     deadline: Option<Instant>,
     metadata: Arc<Published>,
@@ -62,7 +62,7 @@ pub struct Replica<S: LogStore> {
 /// An event that the replicated znode tree reports to its ZooKeeper server, such as a committed
 /// transaction or a change of leader.
 #[derive(Clone, Debug)]
-pub enum ReplicaEvent {
+pub(crate) enum ReplicaEvent {
     Committed(Transaction),
     Answered(Token, Outcome),
     /// The leader is now another server, this server, or unknown.
@@ -77,7 +77,7 @@ impl<S: LogStore> Replica<S> {
     /// Opens this node's Raft replica of the log of znode changes, which is stored beside the
     /// cluster metadata log. Also returns the znode tree from the latest snapshot, or the initial
     /// tree if there is none.
-    pub fn open(
+    pub(crate) fn open(
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         metadata: &Quorum<S>,
         published: Arc<Published>,
@@ -133,7 +133,7 @@ impl<S: LogStore> Replica<S> {
     }
 
     /// Passes a Raft event to the replicated log of znodes, and carries out the resulting effects.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         event: QuorumEvent,
@@ -144,7 +144,7 @@ impl<S: LogStore> Replica<S> {
 
     /// Handles a request from another ZooKeeper server. It is either a Raft request, or a batch of
     /// client requests forwarded to this server as the leader.
-    pub fn asked(
+    pub(crate) fn asked(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         token: Token,
@@ -206,7 +206,7 @@ impl<S: LogStore> Replica<S> {
 
     /// Records the outcome of request `number`, part of a batch that another ZooKeeper server has
     /// forwarded. Responds to that server once the whole batch is complete.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         number: u64,
@@ -219,7 +219,7 @@ impl<S: LogStore> Replica<S> {
 
     /// Handles a network event on an outgoing connection to another ZooKeeper server, and processes
     /// any responses that have arrived.
-    pub fn linked(
+    pub(crate) fn linked(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         event: LinkEvent,
@@ -266,7 +266,7 @@ impl<S: LogStore> Replica<S> {
     /// Tells whether the ZooKeeper ensemble has a leader to take requests passed to
     /// `Replica::submit`. If this server is the leader, it must also have loaded the Kafka
     /// metadata.
-    pub fn has_leader(&self) -> bool {
+    pub(crate) fn has_leader(&self) -> bool {
         if self.leads() {
             self.metadata.offset >= 0
         } else {
@@ -275,18 +275,18 @@ impl<S: LogStore> Replica<S> {
     }
 
     /// Tells whether this server is the leader.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.log.leads()
     }
 
     /// Returns the newest Kafka cluster metadata that this replica has received.
-    pub fn metadata(&self) -> &Published {
+    pub(crate) fn metadata(&self) -> &Published {
         &self.metadata
     }
 
     /// Stores the latest cluster metadata, and updates the znodes that present it to ZooKeeper
     /// clients in Kafka's layout.
-    pub fn publish(
+    pub(crate) fn publish(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         metadata: Arc<Published>,
@@ -318,7 +318,7 @@ impl<S: LogStore> Replica<S> {
 
     /// Updates the znodes that mirror Kafka's cluster metadata, such as its brokers and topics,
     /// before a client reads them.
-    pub fn open_mirror(
+    pub(crate) fn open_mirror(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     ) -> Result<(), OpenError> {
@@ -346,13 +346,13 @@ impl<S: LogStore> Replica<S> {
     }
 
     /// Returns the tree including uncommitted changes, or `None` unless this server leads.
-    pub fn tip(&self) -> Option<&Tree> {
+    pub(crate) fn tip(&self) -> Option<&Tree> {
         self.log.runtime().map(Runtime::tip)
     }
 
     /// Submits a ZooKeeper request to the ensemble's leader. The outcome arrives as
     /// [`ReplicaEvent::Answered`], identified by `token`.
-    pub fn submit(
+    pub(crate) fn submit(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         token: Token,
@@ -392,7 +392,7 @@ impl<S: LogStore> Replica<S> {
 
     /// Records that a ZooKeeper session's client is alive, postponing the session's expiry. A
     /// follower forwards this to the leader.
-    pub fn heard(&mut self, now: Instant, session: i64) {
+    pub(crate) fn heard(&mut self, now: Instant, session: i64) {
         match self.log.runtime_mut() {
             Some(runtime) => runtime.coordinator_mut().heard(now, session),
             None => self.passing_on.heard(now, session),
@@ -400,7 +400,10 @@ impl<S: LogStore> Replica<S> {
     }
 
     /// Handles the deadlines that have passed.
-    pub fn tick(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
+    pub(crate) fn tick(
+        &mut self,
+        cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
+    ) -> Result<(), OpenError> {
         self.links.tick(cx.now.monotonic);
         self.handle_responses(cx)?;
         self.handle(cx, QuorumEvent::Tick)?;
@@ -424,7 +427,7 @@ impl<S: LogStore> Replica<S> {
     }
 
     /// Returns the time at which [`Replica::tick`] is due.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let decisions = match self.log.runtime() {
             Some(runtime) => runtime.deadline(),
             None => self
@@ -440,12 +443,12 @@ impl<S: LogStore> Replica<S> {
 
     /// Takes the replica's oldest pending event for its ZooKeeper server, such as a commit or a
     /// change of leader.
-    pub fn take_news(&mut self) -> Option<ReplicaEvent> {
+    pub(crate) fn take_news(&mut self) -> Option<ReplicaEvent> {
         self.news.pop_front()
     }
 
     /// Returns this node's Raft state machine for the log of znode changes.
-    pub fn quorum(&self) -> &Quorum<S> {
+    pub(crate) fn quorum(&self) -> &Quorum<S> {
         self.log.quorum()
     }
 
@@ -632,7 +635,7 @@ fn bootstrap_log<S: LogStore>(
 
 /// Sends `answer` to the peer ZooKeeper server whose request `token` identifies. An `answer` of
 /// `None` means that this server cannot serve the request.
-pub fn reply<S: LogStore>(
+pub(crate) fn reply<S: LogStore>(
     cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     token: Token,
     answer: Option<Bytes>,

@@ -23,43 +23,43 @@ pub mod op {
     pub const PING: i32 = 11;
     pub const GET_CHILDREN2: i32 = 12;
     pub const CHECK: i32 = 13;
-    pub const MULTI: i32 = 14;
+    pub(crate) const MULTI: i32 = 14;
     pub const CREATE2: i32 = 15;
-    pub const RECONFIG: i32 = 16;
-    pub const CHECK_WATCHES: i32 = 17;
-    pub const REMOVE_WATCHES: i32 = 18;
-    pub const CREATE_CONTAINER: i32 = 19;
+    pub(crate) const RECONFIG: i32 = 16;
+    pub(crate) const CHECK_WATCHES: i32 = 17;
+    pub(crate) const REMOVE_WATCHES: i32 = 18;
+    pub(crate) const CREATE_CONTAINER: i32 = 19;
     pub const CREATE_TTL: i32 = 21;
-    pub const MULTI_READ: i32 = 22;
+    pub(crate) const MULTI_READ: i32 = 22;
     pub const AUTH: i32 = 100;
-    pub const SET_WATCHES: i32 = 101;
-    pub const GET_EPHEMERALS: i32 = 103;
-    pub const GET_ALL_CHILDREN_NUMBER: i32 = 104;
-    pub const SET_WATCHES2: i32 = 105;
-    pub const ADD_WATCH: i32 = 106;
-    pub const WHO_AM_I: i32 = 107;
+    pub(crate) const SET_WATCHES: i32 = 101;
+    pub(crate) const GET_EPHEMERALS: i32 = 103;
+    pub(crate) const GET_ALL_CHILDREN_NUMBER: i32 = 104;
+    pub(crate) const SET_WATCHES2: i32 = 105;
+    pub(crate) const ADD_WATCH: i32 = 106;
+    pub(crate) const WHO_AM_I: i32 = 107;
     pub const CLOSE_SESSION: i32 = -11;
     pub const ERROR: i32 = -1;
 }
 
 /// A ZooKeeper ConnectRequest: a client's first frame, which opens or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Connect {
+pub(crate) struct Connect {
     /// The newest zxid that the client has seen. It must not be shown an older state.
-    pub last_zxid_seen: i64,
+    pub(crate) last_zxid_seen: i64,
     /// The requested session timeout, in ms.
     pub timeout_ms: i32,
     /// The id of the session to resume, or 0 for a new one.
     pub session: i64,
     pub password: [u8; PASSWORD_BYTES],
     /// Whether the client (3.4 or later) expects the read-only flag in the response.
-    pub knows_read_only: bool,
+    pub(crate) knows_read_only: bool,
 }
 
 /// A ZooKeeper client's request, with its correlation id and opcode. Every frame after the initial
 /// connect request is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
+pub(crate) struct Request {
     /// The client's correlation id.
     pub xid: i32,
     pub op: i32,
@@ -68,7 +68,7 @@ pub struct Request {
 
 /// The operation that a ZooKeeper request asks for, with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub(crate) enum Body {
     Ping,
     CloseSession,
     /// A request to bring this server up to date with all writes acknowledged before.
@@ -90,7 +90,7 @@ pub enum Body {
 
 /// A change to a znode, or a version check on which the other changes of a multi depend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     Create {
         path: String,
         data: Option<Bytes>,
@@ -123,7 +123,7 @@ pub enum Operation {
 
 /// A request that this server serves from its own state, without the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Read {
+pub(crate) enum Read {
     Exists {
         path: String,
         watch: bool,
@@ -168,7 +168,7 @@ pub enum Read {
 
 /// The kind of a watch that a reconnecting client sets again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rewatch {
+pub(crate) enum Rewatch {
     /// A data watch on a znode that existed.
     Data,
     /// A watch on a znode that did not exist.
@@ -179,7 +179,7 @@ pub enum Rewatch {
 }
 
 impl Operation {
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         match self {
             Self::Create { path, .. }
             | Self::Delete { path, .. }
@@ -190,7 +190,7 @@ impl Operation {
     }
 
     /// Encodes the operation for another server.
-    pub fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         let write_acl = |writer: &mut Writer, acl: &[Acl]| {
             writer.vector(acl.iter(), |writer, acl| acl.write(writer));
         };
@@ -239,14 +239,14 @@ impl Operation {
     }
 
     /// Decodes a ZooKeeper write operation that another server of the ensemble has forwarded.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let op = reader.int()?;
         read_operation(op, reader)?.ok_or(Malformed)
     }
 
     /// Returns this operation if it creates, sets or deletes a znode that represents Kafka's
     /// metadata. Returns `None` for any other operation.
-    pub fn as_kafkas(&self) -> Option<kafka_tree::Write<'_>> {
+    pub(crate) fn as_kafkas(&self) -> Option<kafka_tree::Write<'_>> {
         let write = match self {
             Self::Create { path, data, .. } => kafka_tree::Write::Create {
                 path,
@@ -265,7 +265,7 @@ impl Operation {
 
 impl Connect {
     /// Parses a ZooKeeper client's connect request, which opens or resumes a session.
-    pub fn read(frame: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn read(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame);
         let _protocol_version = reader.int()?;
         let last_zxid_seen = reader.long()?;
@@ -293,7 +293,7 @@ impl Connect {
 impl Request {
     /// Parses a request. A malformed body becomes [`Body::Refused`]; only a missing header is an
     /// error, since no response is possible then.
-    pub fn read(frame: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn read(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame);
         let xid = reader.int()?;
         let op = reader.int()?;

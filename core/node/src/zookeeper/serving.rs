@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 
 use super::ZooKeeperMessage;
 use super::client::{Asked, Client, Phase, Written};
@@ -19,7 +19,7 @@ use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
 /// The reason for closing a connection after a four-letter word. It is not worth logging.
-pub const WORD_ANSWERED: &str = "a four letter word was answered";
+pub(crate) const WORD_ANSWERED: &str = "a four letter word was answered";
 /// `jute.maxbuffer`: the longest frame of a client.
 pub(super) const FRAME_BYTES_MAX: usize = 0xf_ffff;
 

@@ -11,7 +11,7 @@ use super::tree::{Lifetime, PASSWORD_BYTES, Session, Tree, Znode};
 
 /// Changes that are applied atomically, under one zxid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     /// The leader's epoch in the upper half, a counter in the lower.
     pub zxid: i64,
     /// Wall-clock time, ms.
@@ -22,7 +22,7 @@ pub struct Transaction {
 /// One change in a ZooKeeper transaction, such as creating a znode or closing a session. The path
 /// of a sequential znode already includes its sequence number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     OpenSession {
         id: i64,
         session: Session,
@@ -64,7 +64,7 @@ const LAST: u8 = 3;
 
 impl Transaction {
     /// Encodes the transaction as a record of the log.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         encode_record(TRANSACTION, |writer| {
             writer.long(self.zxid).long(self.time);
             writer.vector(self.changes.iter(), |writer, change| change.write(writer));
@@ -73,7 +73,7 @@ impl Transaction {
 
     /// Tells whether the transaction creates a znode that the server may clean up by itself: a
     /// container znode, or a znode with a time to live.
-    pub fn has_expiring_znodes(&self) -> bool {
+    pub(crate) fn has_expiring_znodes(&self) -> bool {
         let is_expiring = |change: &Change| {
             matches!(
                 change,
@@ -87,7 +87,7 @@ impl Transaction {
     }
 
     /// Decodes a ZooKeeper transaction from a record of the transaction log.
-    pub fn decode(record: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode(record: &[u8]) -> Result<Self, Malformed> {
         match read_record_header(record)? {
             (TRANSACTION, mut reader) => Ok(Self {
                 zxid: reader.long()?,
@@ -165,7 +165,7 @@ impl Change {
 }
 
 /// Encodes a tree as the records of a snapshot.
-pub fn to_records(tree: &Tree) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn to_records(tree: &Tree) -> impl Iterator<Item = Vec<u8>> {
     let last = encode_record(LAST, |writer| {
         _ = writer.long(tree.zxid).long(tree.metadata_offset);
     });
@@ -194,7 +194,7 @@ pub fn to_records(tree: &Tree) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// Applies one record of a snapshot to the tree that is being loaded.
-pub fn restore(tree: &mut Tree, record: &[u8]) -> Result<(), Malformed> {
+pub(crate) fn restore(tree: &mut Tree, record: &[u8]) -> Result<(), Malformed> {
     match read_record_header(record)? {
         (LAST, mut reader) => (tree.zxid, tree.metadata_offset) = (reader.long()?, reader.long()?),
         (SESSION, mut reader) => {

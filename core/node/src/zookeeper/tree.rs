@@ -12,11 +12,11 @@ use super::{path, quota};
 
 /// The replicated ZooKeeper state: all znodes and sessions. Cloning it is O(1), a change O(log n).
 #[derive(Clone, Debug)]
-pub struct Tree {
+pub(crate) struct Tree {
     /// The zxid of the last applied transaction.
     pub zxid: i64,
     /// The metadata offset that Kafka's znodes reflect, or −1. Older metadata is never mirrored.
-    pub metadata_offset: i64,
+    pub(crate) metadata_offset: i64,
     /// The znodes, by [`path::key`].
     znodes: RedBlackTreeMapSync<String, Znode>,
     sessions: RedBlackTreeMapSync<i64, Session>,
@@ -30,22 +30,22 @@ pub struct Tree {
 
 /// A ZooKeeper client's session: its timeout, and the password that resumes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
+pub(crate) struct Session {
     /// The session timeout, in ms.
     pub timeout_ms: i32,
     /// The secret with which a client resumes the session.
     pub password: [u8; PASSWORD_BYTES],
 }
 
-pub const PASSWORD_BYTES: usize = 16;
+pub(crate) const PASSWORD_BYTES: usize = 16;
 
 /// A node of the ZooKeeper data tree, with its data, ACL, lifetime and version numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Znode {
+pub(crate) struct Znode {
     /// The znode's data. Clients distinguish null from empty.
     pub data: Option<Bytes>,
     pub acl: Acls,
-    pub lifetime: Lifetime,
+    pub(crate) lifetime: Lifetime,
     /// The transactions that created it, set its data last, and created or deleted a child last.
     pub czxid: i64,
     pub mzxid: i64,
@@ -63,7 +63,7 @@ pub struct Znode {
 
 /// How long a znode lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lifetime {
+pub(crate) enum Lifetime {
     Persistent,
     /// The znode lives as long as the session with this id.
     Ephemeral(i64),
@@ -75,7 +75,7 @@ pub enum Lifetime {
 
 /// A znode's metadata as clients see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stat {
+pub(crate) struct Stat {
     pub czxid: i64,
     pub mzxid: i64,
     pub ctime: i64,
@@ -83,9 +83,9 @@ pub struct Stat {
     pub version: i32,
     pub cversion: i32,
     pub aversion: i32,
-    pub ephemeral_owner: i64,
-    pub data_length: i32,
-    pub num_children: i32,
+    pub(crate) ephemeral_owner: i64,
+    pub(crate) data_length: i32,
+    pub(crate) num_children: i32,
     pub pzxid: i64,
 }
 
@@ -113,7 +113,7 @@ impl Default for Tree {
 
 impl Tree {
     /// Returns a tree without even a root, to load a snapshot into.
-    pub fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self {
             zxid: 0,
             metadata_offset: -1,
@@ -125,13 +125,13 @@ impl Tree {
         }
     }
 
-    pub fn get(&self, path: &str) -> Option<&Znode> {
+    pub(crate) fn get(&self, path: &str) -> Option<&Znode> {
         path.strip_prefix('/')?;
         self.znodes.get(path::key(path).as_str())
     }
 
     /// Returns the names of a znode's children, in order.
-    pub fn children(&self, path: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn children(&self, path: &str) -> impl Iterator<Item = &str> {
         let prefix = path::children_prefix(path);
         let skip = prefix.len();
         self.starting_with(prefix)
@@ -140,7 +140,7 @@ impl Tree {
     }
 
     /// Counts the znodes below a path.
-    pub fn descendants(&self, path: &str) -> usize {
+    pub(crate) fn descendants(&self, path: &str) -> usize {
         self.children(path)
             .count()
             .saturating_add(self.starting_with(path::descendants_prefix(path)).count())
@@ -148,7 +148,7 @@ impl Tree {
 
     /// Returns the path of the znode at `path`, if it exists, and the paths of all its descendants,
     /// parents first.
-    pub fn below(&self, path: &str) -> impl Iterator<Item = String> {
+    pub(crate) fn below(&self, path: &str) -> impl Iterator<Item = String> {
         let own = self.get(path).map(|_| path.to_owned());
         let children = self.starting_with(path::children_prefix(path));
         let others = self.starting_with(path::descendants_prefix(path));
@@ -173,17 +173,17 @@ impl Tree {
         found.map(|(key, znode)| (key.as_str(), znode))
     }
 
-    pub fn session(&self, id: i64) -> Option<&Session> {
+    pub(crate) fn session(&self, id: i64) -> Option<&Session> {
         self.sessions.get(&id)
     }
 
     /// Iterates over the ZooKeeper client sessions, each with its id.
-    pub fn sessions(&self) -> impl Iterator<Item = (i64, &Session)> {
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (i64, &Session)> {
         self.sessions.iter().map(|(id, session)| (*id, session))
     }
 
     /// Returns the paths of a session's ephemeral znodes.
-    pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = &str> {
+    pub(crate) fn ephemerals(&self, session: i64) -> impl Iterator<Item = &str> {
         let range = (
             Bound::Included((session, String::new())),
             Bound::Excluded((session.saturating_add(1), String::new())),
@@ -192,7 +192,7 @@ impl Tree {
     }
 
     /// Returns the session id and the path of every ephemeral znode.
-    pub fn all_ephemerals(&self) -> impl Iterator<Item = (i64, &str)> {
+    pub(crate) fn all_ephemerals(&self) -> impl Iterator<Item = (i64, &str)> {
         self.ephemerals
             .iter()
             .map(|(session, path)| (*session, path.as_str()))
@@ -201,7 +201,7 @@ impl Tree {
     /// Returns the paths of the znodes that are due for deletion at `now`, in milliseconds. A
     /// container expires when its last child is gone. A TTL znode expires when it is childless and
     /// past its time to live.
-    pub fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
+    pub(crate) fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
         self.expiring
             .iter()
             .map(String::as_str)
@@ -219,21 +219,21 @@ impl Tree {
 
     /// Tells whether the tree has any container znodes or TTL znodes, which the server deletes
     /// automatically.
-    pub fn has_expiring_znodes(&self) -> bool {
+    pub(crate) fn has_expiring_znodes(&self) -> bool {
         !self.expiring.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.znodes.size()
     }
 
     /// Returns the total size of all paths and data, in bytes.
-    pub fn bytes(&self) -> i64 {
+    pub(crate) fn bytes(&self) -> i64 {
         self.bytes
     }
 
     /// Returns every znode with its path, parents first.
-    pub fn znodes(&self) -> impl Iterator<Item = (String, &Znode)> {
+    pub(crate) fn znodes(&self) -> impl Iterator<Item = (String, &Znode)> {
         self.znodes
             .iter()
             .map(|(key, znode)| (path::from_key(key), znode))
@@ -241,7 +241,7 @@ impl Tree {
 
     /// Applies one change of the transaction `zxid` to the znode tree. The leader has already
     /// checked that the znodes and sessions which the change needs exist.
-    pub fn replay(&mut self, zxid: i64, time: i64, change: &Change) {
+    pub(crate) fn replay(&mut self, zxid: i64, time: i64, change: &Change) {
         self.zxid = zxid;
         match change {
             Change::OpenSession { id, session } => self.sessions.insert_mut(*id, session.clone()),
@@ -301,7 +301,7 @@ impl Tree {
 
     /// Inserts a previously saved znode at `path`. Unlike a client's create, it does not update the
     /// parent znode.
-    pub fn restore(&mut self, path: &str, znode: Znode) {
+    pub(crate) fn restore(&mut self, path: &str, znode: Znode) {
         match znode.lifetime {
             Lifetime::Ephemeral(session) => self.ephemerals.insert_mut((session, path.to_owned())),
             Lifetime::Container | Lifetime::Ttl(_) => self.expiring.insert_mut(path.to_owned()),
@@ -335,7 +335,13 @@ impl Tree {
 impl Znode {
     /// Creates a childless znode at version 0. `zxid` and `time` are those of the transaction that
     /// creates it.
-    pub fn new(zxid: i64, time: i64, data: Option<Bytes>, acl: Acls, lifetime: Lifetime) -> Self {
+    pub(crate) fn new(
+        zxid: i64,
+        time: i64,
+        data: Option<Bytes>,
+        acl: Acls,
+        lifetime: Lifetime,
+    ) -> Self {
         Self {
             data,
             acl,
@@ -366,7 +372,7 @@ impl Znode {
 
     /// Builds the znode's ZooKeeper `Stat`: its transaction ids, times, versions, data length and
     /// number of children.
-    pub fn stat(&self) -> Stat {
+    pub(crate) fn stat(&self) -> Stat {
         Stat {
             czxid: self.czxid,
             mzxid: self.mzxid,
@@ -389,7 +395,7 @@ impl Znode {
 
 impl Stat {
     /// Decodes a znode's `Stat` from ZooKeeper's wire format.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             czxid: reader.long()?,
             mzxid: reader.long()?,
@@ -406,7 +412,7 @@ impl Stat {
     }
 
     /// Encodes a znode's `Stat` in ZooKeeper's wire format.
-    pub fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         writer
             .long(self.czxid)
             .long(self.mzxid)

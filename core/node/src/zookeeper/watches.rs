@@ -7,13 +7,24 @@ use ottla_base::ids::ConnectionId;
 
 use super::path;
 
-/// The kinds of watch that a client has on a path, as a bit set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kinds(u8);
+bitflags::bitflags! {
+    /// The kinds of watch that a client has on a path.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct Kinds: u8 {
+        /// A one-time watch that fires when the znode is created or deleted, or its data is set.
+        const DATA = 1;
+        /// A one-time watch that fires when the znode is deleted or its children change.
+        const CHILDREN = 2;
+        /// A watch on both data and children that stays until it is removed.
+        const PERSISTENT = 4;
+        /// A watch on a znode and all its descendants that stays until it is removed.
+        const RECURSIVE = 8;
+    }
+}
 
 /// The kind of znode change that a watch notification reports (`Watcher.Event.EventType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventType {
+pub(crate) enum EventType {
     Created = 1,
     Deleted = 2,
     DataChanged = 3,
@@ -22,7 +33,7 @@ pub enum EventType {
 
 /// The watches of all clients of a server.
 #[derive(Clone, Debug, Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     by_path: BTreeMap<String, BTreeMap<ConnectionId, Kinds>>,
     by_client: BTreeMap<ConnectionId, BTreeSet<String>>,
     /// Paths with a recursive watch; only while there are some does an event look at the paths
@@ -31,46 +42,17 @@ pub struct Watches {
 }
 
 impl Kinds {
-    /// A one-time watch that fires when the znode is created or deleted, or its data is set.
-    pub const DATA: Self = Self(1);
-    /// A one-time watch that fires when the znode is deleted or its children change.
-    pub const CHILDREN: Self = Self(2);
-    /// A watch on both data and children that stays until it is removed.
-    pub const PERSISTENT: Self = Self(4);
-    /// A watch on a znode and all its descendants that stays until it is removed.
-    pub const RECURSIVE: Self = Self(8);
-
     /// Returns the kinds of watch that a number of ZooKeeper's `Watcher.WatcherType` stands for, or
     /// `None` for an unknown number.
-    pub fn of_type(number: i32) -> Option<Self> {
+    pub(crate) fn of_type(number: i32) -> Option<Self> {
         Some(match number {
             1 => Self::CHILDREN,
             2 => Self::DATA,
-            3 => Self(Self::CHILDREN.0 | Self::DATA.0 | Self::PERSISTENT.0 | Self::RECURSIVE.0),
+            3 => Self::all(),
             4 => Self::PERSISTENT,
             5 => Self::RECURSIVE,
             _ => return None,
         })
-    }
-
-    /// Returns the kinds of watch that are in both sets.
-    fn and(self, other: Self) -> Self {
-        Self(self.0 & other.0)
-    }
-
-    /// Returns the kinds of watch that are in either set.
-    fn or(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    /// Returns this set of watch kinds minus those in `other`.
-    fn without(self, other: Self) -> Self {
-        Self(self.0 & !other.0)
-    }
-
-    /// Returns whether the set of watch kinds is empty.
-    fn is_none(self) -> bool {
-        self.0 == 0
     }
 }
 
@@ -78,44 +60,39 @@ impl EventType {
     /// Returns the kinds of watch that this event fires on the znode's own path.
     fn triggered_watch_kinds(self) -> Kinds {
         match self {
-            Self::Created | Self::DataChanged => {
-                Kinds::DATA.or(Kinds::PERSISTENT).or(Kinds::RECURSIVE)
-            }
-            Self::Deleted => Kinds::DATA
-                .or(Kinds::CHILDREN)
-                .or(Kinds::PERSISTENT)
-                .or(Kinds::RECURSIVE),
-            Self::ChildrenChanged => Kinds::CHILDREN.or(Kinds::PERSISTENT),
+            Self::Created | Self::DataChanged => !Kinds::CHILDREN,
+            Self::Deleted => Kinds::all(),
+            Self::ChildrenChanged => Kinds::CHILDREN | Kinds::PERSISTENT,
         }
     }
 }
 
 impl Watches {
     /// Adds a client's watches on a path.
-    pub fn add(&mut self, client: ConnectionId, path: &str, kinds: Kinds) {
-        self.change(client, path, |known| known.or(kinds));
+    pub(crate) fn add(&mut self, client: ConnectionId, path: &str, kinds: Kinds) {
+        self.change(client, path, |known| known | kinds);
     }
 
     /// Removes a client's watches of these kinds. Returns false if it had none.
-    pub fn remove(&mut self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
+    pub(crate) fn remove(&mut self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
         let has = self.has(client, path, kinds);
         if has {
-            self.change(client, path, |known| known.without(kinds));
+            self.change(client, path, |known| known.difference(kinds));
         }
         has
     }
 
     /// Returns whether the client has a watch of any of these kinds on the path.
-    pub fn has(&self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
+    pub(crate) fn has(&self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
         let known = self
             .by_path
             .get(path)
             .and_then(|clients| clients.get(&client));
-        known.is_some_and(|known| !known.and(kinds).is_none())
+        known.is_some_and(|known| known.intersects(kinds))
     }
 
     /// Removes all watches of a client.
-    pub fn forget(&mut self, client: ConnectionId) {
+    pub(crate) fn forget(&mut self, client: ConnectionId) {
         for path in self.by_client.get(&client).cloned().unwrap_or_default() {
             self.change(client, &path, |_| Kinds::default());
         }
@@ -123,29 +100,29 @@ impl Watches {
 
     /// Returns the clients to notify of an event, each once, and removes the one-time watches that
     /// it fires.
-    pub fn trigger(&mut self, path: &str, event: EventType) -> Vec<ConnectionId> {
-        let mut heard = BTreeSet::new();
-        let one_shot = event
-            .triggered_watch_kinds()
-            .and(Kinds::DATA.or(Kinds::CHILDREN));
-        let clients = self.by_path.get(path).into_iter().flatten();
-        let hearing =
-            clients.filter(|(_, kinds)| !kinds.and(event.triggered_watch_kinds()).is_none());
-        heard.extend(hearing.map(|(client, _)| *client));
-        for client in &heard {
-            self.change(*client, path, |known| known.without(one_shot));
+    pub(crate) fn trigger(&mut self, path: &str, event: EventType) -> Vec<ConnectionId> {
+        let fired = event.triggered_watch_kinds();
+        let mut notified = BTreeSet::from_iter(self.watchers(path, fired));
+        let one_time = fired & (Kinds::DATA | Kinds::CHILDREN);
+        for client in &notified {
+            self.change(*client, path, |known| known.difference(one_time));
         }
 
         if self.recursive > 0 && event != EventType::ChildrenChanged {
             let mut above = path;
             while above != path::ROOT {
                 above = path::parent(above);
-                let clients = self.by_path.get(above).into_iter().flatten();
-                let hearing = clients.filter(|(_, kinds)| !kinds.and(Kinds::RECURSIVE).is_none());
-                heard.extend(hearing.map(|(client, _)| *client));
+                notified.extend(self.watchers(above, Kinds::RECURSIVE));
             }
         }
-        heard.into_iter().collect()
+        notified.into_iter().collect()
+    }
+
+    /// Lists the clients that have a watch of any of these kinds on the path.
+    fn watchers(&self, path: &str, kinds: Kinds) -> impl Iterator<Item = ConnectionId> {
+        let clients = self.by_path.get(path).into_iter().flatten();
+        let watching = clients.filter(move |(_, known)| known.intersects(kinds));
+        watching.map(|(client, _)| *client)
     }
 
     /// Applies `change` to the set of watch kinds, such as data or recursive, that a client has on
@@ -154,7 +131,7 @@ impl Watches {
         let clients = self.by_path.entry(path.to_owned()).or_default();
         let before = clients.get(&client).copied().unwrap_or_default();
         let after = change(before);
-        if after.is_none() {
+        if after.is_empty() {
             clients.remove(&client);
         } else {
             clients.insert(client, after);
@@ -164,16 +141,16 @@ impl Watches {
             self.by_path.remove(path);
         }
 
-        let recursive = |kinds: Kinds| usize::from(!kinds.and(Kinds::RECURSIVE).is_none());
+        let recursive = |kinds: Kinds| usize::from(kinds.contains(Kinds::RECURSIVE));
         self.recursive = self
             .recursive
             .saturating_add(recursive(after))
             .saturating_sub(recursive(before));
 
         let paths = self.by_client.entry(client).or_default();
-        if after.is_none() {
+        if after.is_empty() {
             paths.remove(path);
-        } else if before.is_none() {
+        } else if before.is_empty() {
             paths.insert(path.to_owned());
         }
 
@@ -183,21 +160,23 @@ impl Watches {
     }
 
     /// Returns each watched path with the clients that watch it.
-    pub fn by_path(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = ConnectionId>)> {
+    pub(crate) fn by_path(
+        &self,
+    ) -> impl Iterator<Item = (&str, impl Iterator<Item = ConnectionId>)> {
         self.by_path
             .iter()
             .map(|(path, clients)| (path.as_str(), clients.keys().copied()))
     }
 
     /// Returns each watching client with its paths.
-    pub fn by_client(&self) -> impl Iterator<Item = (ConnectionId, &BTreeSet<String>)> {
+    pub(crate) fn by_client(&self) -> impl Iterator<Item = (ConnectionId, &BTreeSet<String>)> {
         self.by_client
             .iter()
             .map(|(client, paths)| (*client, paths))
     }
 
     /// Counts the pairs of a client and a watched path.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.by_client.values().map(BTreeSet::len).sum()
     }
 }

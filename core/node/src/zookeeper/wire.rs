@@ -13,12 +13,12 @@ use super::tree::{PASSWORD_BYTES, Stat};
 use crate::quorum::raft::rpc;
 
 /// The prefix of these messages inside a Kafka Envelope request. No client's request begins so.
-pub const MARK: &[u8] = b"ottla.zookeeper";
+pub(crate) const MARK: &[u8] = b"ottla.zookeeper";
 
 /// A request from another server of the ZooKeeper ensemble: a Raft request, or client requests
 /// forwarded to the leader.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Asked {
+pub(crate) enum Asked {
     /// A Raft request between replicas of the log, with its API version.
     Quorum(i16, rpc::Request),
     /// Clients' requests that a follower forwards to the leader.
@@ -27,7 +27,7 @@ pub enum Asked {
 
 /// The requests of one server's clients, forwarded to the leader together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// The `node.id` of the forwarding server.
     pub server: i32,
     /// The sessions whose clients were active since the last report.
@@ -38,7 +38,7 @@ pub struct Batch {
 impl Asked {
     /// Decodes a message between ZooKeeper replicas, which is a Raft request or a batch of
     /// forwarded client requests. `data` must not include the identifying prefix `MARK`.
-    pub fn decode(data: &Bytes) -> Result<Self, Malformed> {
+    pub(crate) fn decode(data: &Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(data);
         if reader.boolean()? {
             return Batch::read(&mut reader).map(Self::PassedOn);
@@ -59,7 +59,7 @@ impl Asked {
 
 /// Wraps an encoded Raft request for sending to another ZooKeeper server. It is prefixed with the
 /// magic bytes `MARK`, which identify messages between servers.
-pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
+pub(crate) fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let mut writer = Writer::default();
     writer
         .boolean(false)
@@ -72,7 +72,7 @@ impl Batch {
     /// Encodes this batch of forwarded client requests and active session ids for the ZooKeeper
     /// leader. It travels in a Kafka Envelope request, where the prefix [`MARK`] tells it apart
     /// from a client's request.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.boolean(true).int(self.server);
         writer.vector(self.heard.iter(), |writer, id| _ = writer.long(*id));
@@ -184,7 +184,7 @@ fn read_password(reader: &mut Reader<'_>) -> Result<[u8; PASSWORD_BYTES], Malfor
 
 /// Encodes the leader's response to a batch of client requests that another ZooKeeper server
 /// forwarded, with one outcome per request.
-pub fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
+pub(crate) fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
     let mut writer = Writer::default();
     writer.vector(outcomes.iter(), |writer, outcome| {
         writer.long(outcome.zxid);
@@ -217,7 +217,7 @@ pub fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
 
 /// Decodes the leader's response to a batch of forwarded client requests, with one outcome per
 /// request.
-pub fn decode_outcomes(data: &[u8]) -> Result<Vec<Outcome>, Malformed> {
+pub(crate) fn decode_outcomes(data: &[u8]) -> Result<Vec<Outcome>, Malformed> {
     Reader::new(data).vector(|reader| {
         let zxid = reader.long()?;
         let answer = match reader.int()? {

@@ -45,7 +45,7 @@ struct Attempt {
 impl Admin {
     /// Creates the state of the simulated admin client that runs as `process`, with no operations
     /// queued.
-    pub fn new(process: ProcessId) -> Self {
+    pub(crate) fn new(process: ProcessId) -> Self {
         Self {
             process,
             queue: VecDeque::new(),
@@ -55,7 +55,7 @@ impl Admin {
     }
 
     /// Returns the unfinished admin operations: the one in flight, followed by the queued ones.
-    pub fn pending(&self) -> impl Iterator<Item = &Operation> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &Operation> {
         self.attempt
             .iter()
             .map(|attempt| &attempt.operation)
@@ -64,7 +64,7 @@ impl Admin {
 
     /// Notes that a partition has lost its records from `end` on, perhaps before the operation in
     /// flight reaches it.
-    pub fn note_loss(&mut self, id: TopicIdPartition, end: i64) {
+    pub(crate) fn note_loss(&mut self, id: TopicIdPartition, end: i64) {
         if let Some(attempt) = &mut self.attempt
             && let Some((partition, length)) = &mut attempt.partition
             && *partition == id
@@ -74,7 +74,7 @@ impl Admin {
     }
 
     /// Tells whether the simulated admin client has no pending operations.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.pending().next().is_none()
     }
 }

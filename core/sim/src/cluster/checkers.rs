@@ -1,12 +1,12 @@
 //! The checks that need no files: leaders, in-sync replicas, offsets and metadata.
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
-use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::broker::Node;
 use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
+use ottla_node::trace::TraceEvent;
 
 use super::fault::Fault;
 use super::model::{Entry, Fate, read_batches};
@@ -32,6 +32,8 @@ pub(super) struct Observations {
     pub controllers: BTreeMap<i32, i32>,
     /// Brokers that were killed, and have not registered again.
     pub killed: BTreeSet<i32>,
+    /// The states of replicated partitions whose leader was elected uncleanly.
+    pub unclean_elections: u32,
     /// Digests of the metadata, by offset.
     images: BTreeMap<i64, u64>,
     /// Last stable offsets below their high watermarks, each with the time in µs since which it
@@ -43,7 +45,7 @@ pub(super) struct Observations {
 
 /// Tells whether the broker has registered since its last start, according to the `published`
 /// metadata.
-pub fn is_registered(node: &Node<SimDisk>, published: &Published) -> bool {
+pub(crate) fn is_registered(node: &Node<SimDisk>, published: &Published) -> bool {
     node.lifecycle.identity().is_registered(&published.image)
 }
 
@@ -154,11 +156,15 @@ impl Scenario {
                     replicas,
                     isr,
                     elr,
+                    last_known_elr,
+                    leader_recovery_state,
                     ..
                 } = known;
+                self.seen.unclean_elections +=
+                    u32::from(leader_recovery_state != 0 && replicas.len() > 1);
                 let history = &self.model.histories[&id];
                 let state = format!("{} ends at {}", history.name, history.end());
-                self.log_event(format_args!("{state}: {leader} leads {replicas:?} in epoch {leader_epoch}, in sync {isr:?}, eligible {elr:?}"));
+                self.log_event(format_args!("{state}: {leader} leads {replicas:?} in epoch {leader_epoch}, in sync {isr:?}, eligible {elr:?}, earlier {last_known_elr:?}"));
                 self.check_in_sync(id);
                 self.check_joiner_awaited(id);
             }
@@ -253,7 +259,8 @@ impl Scenario {
         }
     }
 
-    /// Checks that each replica which the controller could elect has all committed records.
+    /// Checks that each replica which the controller could elect has all committed records, on its
+    /// disk if the nodes sync.
     fn check_in_sync(&mut self, id: TopicIdPartition) {
         let Some(known) = self.registration(id) else {
             return;
@@ -263,8 +270,13 @@ impl Scenario {
             .iter()
             .chain(&known.elr)
             .filter(|node| self.is_registered(**node));
+        let end_of = if self.shape.syncs_first {
+            Partition::durable_end
+        } else {
+            Partition::log_end_offset
+        };
         let ends: Vec<_> = electable
-            .filter_map(|node| Some((*node, self.replica(*node, id)?.log_end_offset())))
+            .filter_map(|node| Some((*node, end_of(self.replica(*node, id)?))))
             .collect();
         let history = &self.model.histories[&id];
 
@@ -440,10 +452,12 @@ impl Scenario {
         let is_awake = |node: &i32| self.is_up(*node) && !self.world.is_paused(*node);
         let is_stalled = |node: &i32| self.node(*node).is_some_and(Node::is_stalled);
         let can_commit = |known: &PartitionRegistration| {
-            let needed = known
-                .replicas
-                .len()
-                .min(self.shape.min_insync_replicas as usize);
+            let minimum = if self.shape.names_replication {
+                self.shape.min_insync_replicas as usize
+            } else {
+                2
+            };
+            let needed = known.replicas.len().min(minimum);
             known.isr.len() >= needed && known.isr.iter().all(is_awake)
         };
         self.network_heals_at_us.is_none()

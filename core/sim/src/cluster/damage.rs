@@ -7,9 +7,9 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;
 use ottla_base::tree::{BTreeSet, IntoTree as _};
-use ottla_log::record::{BATCH_HEADER_SIZE, batches};
 use ottla_log::{LogStore as _, file_names};
 use ottla_protocol::Uuid;
+use ottla_record::{BATCH_HEADER_SIZE, batches};
 
 use super::fault::Fault;
 use super::inspection::record_locations;
@@ -26,7 +26,7 @@ pub(super) const REPAIR_US: u64 = 10_000_000;
 pub(super) struct Damage {
     flips: Vec<BitFlip>,
     /// The partitions that have a damaged or lost object.
-    pub with_bad_objects: BTreeSet<TopicIdPartition>,
+    pub(crate) with_bad_objects: BTreeSet<TopicIdPartition>,
     /// A fault that awaits the next upload, and the objects that existed before it.
     next_upload: Option<(Fault, BTreeSet<Uuid>)>,
 }

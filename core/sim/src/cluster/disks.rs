@@ -31,7 +31,7 @@ pub(super) struct BadDisk {
     /// The disk is only full.
     pub is_full: bool,
     /// The disk keeps only what was synced.
-    pub loses_data: bool,
+    pub(crate) loses_data: bool,
     /// The time at which the disk is repaired, in µs.
     pub until_us: u64,
 }

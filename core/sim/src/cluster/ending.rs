@@ -17,6 +17,7 @@ impl Scenario {
     /// Heals the cluster, lets all work finish, and runs the final checks.
     pub(super) fn end(&mut self) {
         self.heal();
+        self.await_following();
         self.inject_final_faults();
         self.finish_work();
         self.wait_for(Promise::DamageRepaired, |run| {
@@ -87,7 +88,8 @@ impl Scenario {
     /// Injects, at the end of a simulation run, the faults whose effects can be checked only on an
     /// otherwise healthy cluster. It waits for the cluster to recover after each.
     fn inject_final_faults(&mut self) {
-        let last_faults: [(&[Fault], fn(&mut Self)); 7] = [
+        let last_faults: [(&[Fault], fn(&mut Self)); 8] = [
+            (&[Fault::Outage], Self::cut_all_power),
             (Fault::OF_OPERATORS, Self::edit_files),
             (&[Fault::DirectoryFailed], Self::lose_a_directory),
             (

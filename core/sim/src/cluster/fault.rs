@@ -103,6 +103,8 @@ pub enum Fault {
     MoveReplica,
     /// A node loses its power just after a truncation, a repair or a move.
     AimedPowerLoss,
+    /// All nodes lose their power. One stays away, or returns from a snapshot of its disks.
+    Outage,
     /// An operator leaves the files of an older copy among a stopped node's own.
     OlderFilesAdded,
     /// An operator deletes a replica's oldest segments.
@@ -149,7 +151,7 @@ pub enum Fault {
 
 impl Fault {
     /// An operator's mistakes, which come at the end of some runs.
-    pub const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
+    pub(crate) const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
 
     /// The faults of nodes, disks and links. [`Fault::every`] lists the others too.
     pub const ALL: [Self; 26] = [
@@ -263,6 +265,7 @@ impl Fault {
         [
             &[Self::MoveReplica, Self::AimedPowerLoss],
             Self::OF_OPERATORS,
+            &[Self::Outage],
         ]
         .concat()
         .into_iter()
@@ -300,6 +303,7 @@ impl Fault {
                 | DiskReplaced
                 | SlowHandOver
                 | Hang
+                | Outage
                 | BitFlippedUnsynced
                 | BitFlippedCold
         ) || Self::OF_OPERATORS.contains(&self)

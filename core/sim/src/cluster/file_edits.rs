@@ -3,13 +3,13 @@
 
 use ottla_base::rng::Rng;
 use ottla_log::file_names::{
-    self, DirName, INDEX_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
+    self, DirName, INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
 };
-use ottla_log::record::batches;
 use ottla_log::store::{Entry, SyncTarget};
 use ottla_log::{LogStore as _, Segment};
 use ottla_node::metadata::PartitionRegistration;
 use ottla_node::partition::Partition;
+use ottla_record::batches;
 
 use super::checkers::partitions;
 use super::fault::Fault;
@@ -39,16 +39,20 @@ impl Scenario {
             return;
         }
 
-        let node = one_of(rng, &self.shape.brokers);
+        self.backup = self.back_up(one_of(rng, &self.shape.brokers));
+    }
+
+    /// Copies a node's disks as they are now.
+    pub(super) fn back_up(&mut self, node: i32) -> Option<Backup> {
+        self.log_event(format_args!("the disks of {node} are copied"));
         let was_only_voter = self
             .node(node)
             .is_none_or(|it| it.controller.quorum().voters().ids() == [node]);
-        self.backup = self.host(node).map(|host| Backup {
+        self.host(node).map(|host| Backup {
             node,
             was_only_voter,
             disk: host.store.untroubled(),
-        });
-        self.log_event(format_args!("the disks of {node} are copied"));
+        })
     }
 
     /// Carries out each of the run's [`Fault::OF_OPERATORS`], and inspects all replicas after each.
@@ -73,7 +77,7 @@ impl Scenario {
     }
 
     /// Tells whether the other brokers have a sound copy of all that `node` has.
-    fn is_replaceable(&self, node: i32) -> bool {
+    pub(super) fn is_replaceable(&self, node: i32) -> bool {
         let has_damage = self.shape.brokers.iter().any(|id| self.has_damage(*id));
         let mut own = self
             .registrations()
@@ -98,7 +102,11 @@ impl Scenario {
         if self.registrations().any(has_only_copy) {
             return;
         }
+        self.edit_disks(node, fault);
+    }
 
+    /// Changes the files of a node that is down.
+    pub(super) fn edit_disks(&mut self, node: i32, fault: Fault) {
         self.forget_claims(node);
         self.allow_unsynced_loss(node);
         self.model
@@ -264,8 +272,8 @@ impl Scenario {
     }
 }
 
-/// Tells whether an older copy of `folder` has a file that nothing shows to be outdated: a segment
-/// of an interrupted compaction, or one that reaches into the first current segment.
+/// Tells whether an older copy of `folder` has a segment that nothing shows to be outdated, since
+/// it reaches into the first current one.
 fn may_be_current(older: &mut SimDisk, current: &mut SimDisk, folder: &str) -> Option<bool> {
     let base_offset = |file: &Entry| file_names::offset_of(&file.name, LOG_SUFFIX);
     let first = current
@@ -275,9 +283,6 @@ fn may_be_current(older: &mut SimDisk, current: &mut SimDisk, folder: &str) -> O
         .filter_map(base_offset)
         .min();
     for file in older.list(folder).ok()? {
-        if file.name.ends_with(SWAP_SUFFIX) {
-            return Some(true);
-        }
         if let Some((base, first)) = base_offset(&file).zip(first)
             && base < first
         {

@@ -9,10 +9,11 @@ use ottla_client::balancer::{Order, Report, State};
 use ottla_node::metadata::goals::Goals;
 use ottla_node::quorum::{FirstVoters, FormatOptions};
 
+use super::fault::Fault;
 use super::model::TOPICS;
 use super::nodes::CLUSTER_ID;
 use super::operation::Operation;
-use super::plan::one_of;
+use super::plan::{Feature, one_of};
 use super::promises::Promise;
 use super::scenario::Scenario;
 use crate::settings::configured;
@@ -21,7 +22,7 @@ use crate::{Disk as _, SimDisk};
 const MIN_ISR: usize = 2;
 /// How long the balancer must report a balanced cluster before that counts, in µs.
 const SETTLED_US: u64 = 2_500_000;
-const SETTINGS: [(&str, &str); 12] = [
+const SETTINGS: [(&str, &str); 11] = [
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
     (
@@ -30,7 +31,6 @@ const SETTINGS: [(&str, &str); 12] = [
     ),
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
-    ("min.insync.replicas", "2"),
     ("replica.lag.time.max.ms", "4000"),
     ("replica.fetch.max.bytes", "1000"),
     ("share.coordinator.state.topic.replication.factor", "1"),
@@ -70,7 +70,7 @@ pub(super) struct Growth {
     /// The run has had no fault and no dead node so far.
     pub is_calm: bool,
     /// A node is gone with its replicas, so no other may fail.
-    pub has_dead_node: bool,
+    pub(crate) has_dead_node: bool,
     removed: Option<i32>,
     balanced_since_us: Option<u64>,
     layout: Layout,
@@ -81,7 +81,7 @@ pub(super) struct Growth {
 impl Growth {
     /// Tells whether the run is going to switch a node off before removing it, so that the node's
     /// replicas are lost.
-    pub fn will_lose_replicas(&self) -> bool {
+    pub(crate) fn will_lose_replicas(&self) -> bool {
         let mut from_switch = self
             .stages
             .iter()
@@ -98,14 +98,18 @@ impl Scenario {
         self.world.is_growing = true;
         self.shape.brokers.clear();
         self.shape.controllers.clear();
-        self.shape.syncs_first = false;
-        self.shape.min_insync_replicas = MIN_ISR as i32;
+        self.shape.syncs_first = self.plan.has(Feature::Journal);
+        if self.shape.names_replication {
+            self.shape.min_insync_replicas = MIN_ISR as i32;
+        }
         self.add_node(1, FirstVoters::Standalone);
 
         let leaver = one_of(&mut self.rng, &[1, 2, 3, 4]);
         let stages = &mut self.growth.stages;
         stages.extend([Join(2), Join(3)]);
-        stages.extend(TOPICS.map(|name| Replicate(name, one_of(&mut self.rng, &[2, 3]))));
+        if self.shape.names_replication {
+            stages.extend(TOPICS.map(|name| Replicate(name, one_of(&mut self.rng, &[2, 3]))));
+        }
         stages.extend([AwaitBalance, Join(4), AwaitBalance]);
 
         match self.rng.below(4) {
@@ -135,6 +139,9 @@ impl Scenario {
             ),
             ("controller.quorum.bootstrap.servers", known.join(",")),
         ];
+        if self.shape.names_replication {
+            settings.push(("min.insync.replicas", MIN_ISR.to_string()));
+        }
         let common = SETTINGS.into_iter().chain(self.plan.node_settings());
         settings.extend(common.map(|(key, value)| (key, value.to_owned())));
 
@@ -200,6 +207,27 @@ impl Scenario {
         if self.admin.is_idle() {
             self.admin.queue.push_back(Operation::Balance(order));
         }
+    }
+
+    /// Waits until the topics that no reassignment has pinned have three replicas, and a minimum of
+    /// two.
+    pub(super) fn await_following(&mut self) {
+        let may_be_pinned = self.plan.may_meet(Fault::Reassign);
+        if !self.plan.has(Feature::Following) || self.plan.has_one_broker || may_be_pinned {
+            return;
+        }
+        self.wait_for(Promise::TopicsFollow, |run| {
+            run.model.partitions().find_map(|history| {
+                let replicas = &run.registration(history.id)?.replicas;
+                let minimum = run.setting(&history.name.topic, "min.insync.replicas");
+                (replicas.len() != 3 || minimum.as_deref() != Some("2")).then(|| {
+                    format!(
+                        "{} has {replicas:?} and the minimum {minimum:?}",
+                        history.name
+                    )
+                })
+            })
+        });
     }
 
     /// Returns whether every known partition of the topic has more than one replica.

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::tree::{BTreeSet, IntoTree as _};
-use ottla_log::record::{Batch, Compressors, batches};
 use ottla_node::partition::Partition;
+use ottla_record::{Batch, Compressors, batches};
 
 use super::checkers::partitions;
 use super::model::{Entry, History, Model, RecordLocation, entries, read_batches};

@@ -42,20 +42,20 @@ pub(super) struct Ledger {
 
 impl Ledger {
     /// Records a sent operation as having an unknown outcome until it succeeds or is refused.
-    pub fn note_request(&mut self, operation: &Operation, now: Timestamp) {
+    pub(crate) fn note_request(&mut self, operation: &Operation, now: Timestamp) {
         self.in_doubt.push(operation.clone());
         self.requested_at = now;
     }
 
     /// Records that the cluster refused the last admin request, so that it no longer counts as
     /// possibly applied.
-    pub fn note_refusal(&mut self) {
+    pub(crate) fn note_refusal(&mut self) {
         self.in_doubt.pop();
     }
 
     /// Records the latest admin operation as acknowledged, so that its effects are no longer in
     /// doubt.
-    pub fn note_success(&mut self) {
+    pub(crate) fn note_success(&mut self) {
         let Some(operation) = self.in_doubt.pop() else {
             return;
         };
@@ -66,7 +66,7 @@ impl Ledger {
     }
 
     /// Forgets the acknowledged offsets, since a power loss has undone some of them.
-    pub fn forget_offsets(&mut self) {
+    pub(crate) fn forget_offsets(&mut self) {
         self.acknowledged
             .retain(|subject, _| !matches!(subject, Subject::Offset(..)));
     }

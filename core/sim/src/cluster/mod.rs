@@ -26,6 +26,7 @@ mod nemesis;
 pub(crate) mod nodes;
 mod operation;
 mod operator;
+mod outage;
 mod parting;
 mod plan;
 mod promises;
@@ -35,7 +36,7 @@ mod scenario;
 mod workloads;
 
 pub use fault::Fault;
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 pub use plan::{Feature, Preset};
 pub use promises::Promise;
 pub use protocols::Protocols;

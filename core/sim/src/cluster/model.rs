@@ -15,12 +15,12 @@ use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_log::file_names::LOG_SUFFIX;
-use ottla_log::record::{Batch, batches};
 use ottla_log::{FetchIsolation, LogStore as _};
 use ottla_node::broker::internal_topics::SHARE_STATE_TOPIC;
 use ottla_node::metadata::{MetadataImage, Published};
 use ottla_node::partition::Partition;
 use ottla_protocol::Uuid;
+use ottla_record::{Batch, batches};
 
 pub(super) use self::history::{Entry, Fate, History, Kind, entries};
 use super::promises::{InvariantChecks, Promise};
@@ -45,9 +45,9 @@ pub(super) struct Model {
     /// All records of the workloads. A record carries its index here as its number.
     pub records: Vec<SentRecord>,
     /// DeleteRecords requests without a response, which may yet reach any topic of their name.
-    pub unanswered_deletions: Vec<(TopicPartition, i64)>,
+    pub(crate) unanswered_deletions: Vec<(TopicPartition, i64)>,
     /// The topics whose deletion was requested.
-    pub deleted_topics: BTreeSet<Uuid>,
+    pub(crate) deleted_topics: BTreeSet<Uuid>,
     /// The true time plus the largest errors of the nodes' clocks in both directions. Expiries are
     /// judged by it, since one clock may stamp a record and others begin and end its period.
     pub latest_time: Timestamp,
@@ -55,9 +55,9 @@ pub(super) struct Model {
     clock_lag_ms: i64,
     /// The most that any node's wall clock has been ahead.
     clock_lead_ms: i64,
-    pub producer_expiry_ms: Option<i64>,
+    pub(crate) producer_expiry_ms: Option<i64>,
     /// Some node has lost power in this run.
-    pub has_lost_power: bool,
+    pub(crate) has_lost_power: bool,
     producers: BTreeMap<i64, ProcessId>,
 }
 
@@ -73,13 +73,13 @@ pub(super) struct SentRecord {
 
 impl Model {
     /// Returns the cluster metadata that the model last observed, if any.
-    pub fn image(&self) -> Option<&MetadataImage> {
+    pub(crate) fn image(&self) -> Option<&MetadataImage> {
         self.metadata.as_ref().map(|published| &published.image)
     }
 
     /// Iterates over the model's history of each partition of the topic `name`. An earlier, deleted
     /// topic of that name does not count.
-    pub fn partitions_of(&self, name: &str) -> impl Iterator<Item = &History> + use<'_> {
+    pub(crate) fn partitions_of(&self, name: &str) -> impl Iterator<Item = &History> + use<'_> {
         let topic_id = self
             .image()
             .and_then(|image| image.topic(name))
@@ -91,18 +91,18 @@ impl Model {
 
     /// Returns the recorded history of each current partition of the topics that the simulated
     /// clients use.
-    pub fn partitions(&self) -> impl Iterator<Item = &History> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &History> {
         TOPICS.iter().flat_map(|name| self.partitions_of(name))
     }
 
     /// Counts the records that were ever committed to the topic `name`.
-    pub fn length_of(&self, name: &str) -> i64 {
+    pub(crate) fn length_of(&self, name: &str) -> i64 {
         self.partitions_of(name).map(History::end).sum()
     }
 
     /// Tells whether any topic of this name was ever deleted. Many requests carry no topic id, and
     /// so cannot tell it from a recreated one.
-    pub fn was_deleted(&self, name: &str) -> bool {
+    pub(crate) fn was_deleted(&self, name: &str) -> bool {
         let mut named = self
             .histories
             .values()
@@ -111,7 +111,7 @@ impl Model {
     }
 
     /// Tells whether a topic of this name has ever lost committed records.
-    pub fn has_lost_records(&self, name: &str) -> bool {
+    pub(crate) fn has_lost_records(&self, name: &str) -> bool {
         self.histories
             .values()
             .any(|history| history.name.topic == name && !history.lost.is_empty())
@@ -119,7 +119,7 @@ impl Model {
 
     /// Forgets a partition's records from `end` on, which the only broker has lost. Its log now
     /// begins at `start`.
-    pub fn forget_from(&mut self, id: TopicIdPartition, end: i64, start: i64) {
+    pub(crate) fn forget_from(&mut self, id: TopicIdPartition, end: i64, start: i64) {
         for record in &mut self.records {
             record
                 .places
@@ -135,7 +135,7 @@ impl Model {
     /// Forgets the records among the offsets `unsynced` that the only broker's compacted log lacks
     /// after a power loss. Its recovery cannot tell such a hole from compaction, so it keeps the
     /// records behind it, as Apache Kafka's does.
-    pub fn forget_holes(
+    pub(crate) fn forget_holes(
         &mut self,
         replica: &Partition<SimDisk>,
         disk: &SimDisk,
@@ -168,7 +168,7 @@ impl Model {
 
     /// Tells whether the record `number` may have been at this offset when a power loss left a hole
     /// there.
-    pub fn is_in_hole(&self, number: usize, partition: i32, offset: i64) -> bool {
+    pub(crate) fn is_in_hole(&self, number: usize, partition: i32, offset: i64) -> bool {
         self.histories.values().any(|history| {
             history.id.partition == partition
                 && history.holes.contains(&offset)
@@ -180,7 +180,7 @@ impl Model {
 
     /// Returns the highest position that a consumer could have carried over from a deleted topic of
     /// the same name. That is the partition's highest end offset in any such topic, or 0.
-    pub fn inherited_position_max(&self, history: &History) -> i64 {
+    pub(crate) fn inherited_position_max(&self, history: &History) -> i64 {
         let earlier = self
             .histories
             .values()
@@ -190,14 +190,19 @@ impl Model {
 
     /// Returns the model's entry for the record at this partition and offset. Panics if there is
     /// none.
-    pub fn entry(&self, (id, offset): RecordLocation) -> &Entry {
+    pub(crate) fn entry(&self, (id, offset): RecordLocation) -> &Entry {
         &self.histories[&id].entries[offset as usize]
     }
 
     /// Resolves a consumed record to its topic id, partition and offset in the simulation's model.
     /// `number` is the record's serial number. Returns `None` if it was not committed at this
     /// `partition` and `offset`. If it matches in several topics, the newest wins.
-    pub fn place_of(&self, number: usize, partition: i32, offset: i64) -> Option<RecordLocation> {
+    pub(crate) fn place_of(
+        &self,
+        number: usize,
+        partition: i32,
+        offset: i64,
+    ) -> Option<RecordLocation> {
         let places = &self.records.get(number)?.places;
         places
             .iter()
@@ -208,7 +213,7 @@ impl Model {
     /// Records that a node's wall clock is `off_ms` ahead of the true time `now`, or behind if
     /// negative. The model's upper bound on the current time then allows for the full spread
     /// between the fastest and slowest clocks seen.
-    pub fn learn_clock(&mut self, now: Timestamp, off_ms: i64) {
+    pub(crate) fn learn_clock(&mut self, now: Timestamp, off_ms: i64) {
         self.clock_lag_ms = self.clock_lag_ms.max(-off_ms);
         self.clock_lead_ms = self.clock_lead_ms.max(off_ms);
         self.latest_time = self
@@ -218,7 +223,11 @@ impl Model {
 
     /// Updates the simulation's model with the topics and settings in the published metadata.
     /// Checks that no partition has vanished unless its topic was deleted.
-    pub fn learn_metadata(&mut self, published: &Arc<Published>, promises: &mut InvariantChecks) {
+    pub(crate) fn learn_metadata(
+        &mut self,
+        published: &Arc<Published>,
+        promises: &mut InvariantChecks,
+    ) {
         for topic in published.image.topics_by_name() {
             let settings = published.image.topic_configs(&topic.name);
             for partition in topic.partitions.keys().copied() {
@@ -273,7 +282,7 @@ impl Model {
 
     /// Adds a replica's newly committed records to the simulation's reference model. Returns false
     /// if the replica has committed nothing new, or the model does not track the partition.
-    pub fn learn_commits(
+    pub(crate) fn learn_commits(
         &mut self,
         replica: &Partition<SimDisk>,
         disk: &SimDisk,
@@ -328,7 +337,7 @@ impl Model {
     /// Tells the simulation's reference model which transactions committed or aborted, by reading
     /// the markers in a replica's log. Skips the read unless a transaction of unknown outcome lies
     /// below the last stable offset.
-    pub fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
+    pub(crate) fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
         let Some(history) = self.histories.get_mut(&replica.id()) else {
             return;
         };
@@ -393,7 +402,7 @@ impl Model {
     /// Tells whether a leader may have dropped the producer state that deduplicates retries of the
     /// record at `place`. As in Apache Kafka, that can happen once the record is deleted or its
     /// producer id has expired.
-    pub fn may_forget_producer(&self, place: RecordLocation) -> bool {
+    pub(crate) fn may_forget_producer(&self, place: RecordLocation) -> bool {
         let age_ms = self.latest_time - self.entry(place).timestamp;
         place.1 < self.histories[&place.0].removable_below
             || self
@@ -403,7 +412,7 @@ impl Model {
 
     /// Checks that any advance of a replica's log start offset is justified, for example by
     /// retention or by a requested deletion.
-    pub fn check_start(
+    pub(crate) fn check_start(
         &mut self,
         node: i32,
         replica: &Partition<SimDisk>,

@@ -131,6 +131,10 @@ impl Scenario {
             .host_mut(id)
             .into_iter()
             .for_each(|host| _ = host.store.live_on());
+        if !self.shape.nodes().contains(&id) {
+            // The node has left the cluster meanwhile.
+            return;
+        }
         self.allow_unsynced_loss(id);
         self.lose_power(id);
         self.down.insert(id, self.now_us() + down_us);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_client::Target;
 use ottla_node::config::BrokerConfig;
@@ -10,6 +9,7 @@ use ottla_node::config::zookeeper::ZOOKEEPER_PORT;
 use ottla_node::metadata::MetadataVersion;
 use ottla_node::quorum::format::initial_voter;
 use ottla_node::quorum::{FirstVoters, FormatOptions};
+use ottla_planted::Planted;
 use ottla_protocol::Uuid;
 
 use crate::settings::configured;
@@ -25,7 +25,7 @@ pub(super) const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 /// The set-up of a simulated cluster: which nodes are brokers and controllers, and settings such as
 /// `min.insync.replicas`.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// The node ids of the brokers.
     pub brokers: Vec<i32>,
     /// The node ids of the controllers. With combined roles they are also brokers.
@@ -36,6 +36,8 @@ pub struct Shape {
     pub syncs_first: bool,
     /// `min.insync.replicas`
     pub min_insync_replicas: i32,
+    /// Whether the nodes' files name that minimum, and a replication factor.
+    pub names_replication: bool,
     /// `ottla.broker.fast.fencing.enable`
     pub fences_fast: bool,
     /// `ottla.zookeeper.listeners`
@@ -46,7 +48,7 @@ impl Shape {
     /// Picks a random cluster layout. Most have three nodes that are both brokers and controllers.
     /// Others have a fourth broker, dedicated controllers, or a single controller that is also a
     /// broker.
-    pub fn random(rng: &mut Rng) -> Self {
+    pub(crate) fn random(rng: &mut Rng) -> Self {
         let kind = rng.below(10);
         let brokers = if kind == 0 || kind == 1 {
             vec![1, 2, 3, 4]
@@ -61,6 +63,7 @@ impl Shape {
             has_static_voters: rng.chance(1, 3),
             syncs_first: rng.chance(1, 5),
             min_insync_replicas: if rng.chance(3, 4) { 2 } else { 1 },
+            names_replication: true,
             fences_fast: rng.chance(2, 3),
             serves_zookeeper: false,
         }
@@ -77,7 +80,7 @@ impl Shape {
     }
 
     /// Returns the ids of the simulated cluster's brokers and controllers, each once.
-    pub fn nodes(&self) -> Vec<i32> {
+    pub(crate) fn nodes(&self) -> Vec<i32> {
         let alone = self
             .controllers
             .iter()
@@ -86,13 +89,17 @@ impl Shape {
     }
 
     /// Returns the bootstrap servers for clients.
-    pub fn bootstrap(&self) -> Vec<Target> {
+    pub(crate) fn bootstrap(&self) -> Vec<Target> {
         self.brokers.iter().copied().map(address).collect()
     }
 
     /// Creates each simulated node's configuration and formatted disk. `planted` selects any
     /// deliberate bug to inject.
-    pub fn build(&self, rng: &mut Rng, planted: Planted) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
+    pub(crate) fn build(
+        &self,
+        rng: &mut Rng,
+        planted: Planted,
+    ) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
         self.build_nodes_with(MetadataVersion::LATEST, rng, planted, &[])
     }
 
@@ -170,14 +177,18 @@ impl Shape {
                 "controller.quorum.fetch.timeout.ms",
                 among(rng, [800, 2_000]),
             ),
-            ("min.insync.replicas", self.min_insync_replicas.to_string()),
             (
                 "ottla.broker.fast.fencing.enable",
                 self.fences_fast.to_string(),
             ),
             ("offsets.topic.replication.factor", replicas.to_owned()),
-            ("default.replication.factor", replicas.to_owned()),
         ];
+        if self.names_replication {
+            settings.extend([
+                ("min.insync.replicas", self.min_insync_replicas.to_string()),
+                ("default.replication.factor", replicas.to_owned()),
+            ]);
+        }
         if self.syncs_first {
             settings.push(("ottla.log.sync", "batch".to_owned()));
         }

@@ -73,7 +73,12 @@ pub(super) enum Operation {
 
 impl Operation {
     /// Sends the Kafka request that carries out this admin operation.
-    pub fn send(self, session: &mut Session, now: Instant, to: &Destination) -> Option<RequestId> {
+    pub(crate) fn send(
+        self,
+        session: &mut Session,
+        now: Instant,
+        to: &Destination,
+    ) -> Option<RequestId> {
         match self {
             Self::CreateTopic {
                 name,
@@ -143,7 +148,7 @@ impl Operation {
     }
 
     /// Reads the error code of a response. `None` if the response was lost.
-    pub fn error_of(&self, reply: &Reply) -> Option<ErrorCode> {
+    pub(crate) fn error_of(&self, reply: &Reply) -> Option<ErrorCode> {
         let code = match self {
             Self::CreateTopic { .. } => {
                 reply
@@ -246,7 +251,7 @@ impl Operation {
 
     /// Tells whether `error` is an acceptable final outcome of this admin operation, because
     /// another operation or an injected fault can explain it.
-    pub fn may_be_refused_with(&self, error: ErrorCode) -> bool {
+    pub(crate) fn may_be_refused_with(&self, error: ErrorCode) -> bool {
         use ErrorCode::*;
         let expected: &[ErrorCode] = match self {
             Self::CreateTopic { .. } => &[TopicAlreadyExists, InvalidReplicationFactor],
@@ -268,7 +273,7 @@ impl Operation {
     /// Tells whether the operation may have succeeded despite `error`, such as `TopicAlreadyExists`
     /// for a topic creation. As in Apache Kafka, a broker resends a request if its connection to
     /// the controller closes, so the error may come from a second attempt.
-    pub fn may_be_refused_after_its_effect(&self, error: ErrorCode) -> bool {
+    pub(crate) fn may_be_refused_after_its_effect(&self, error: ErrorCode) -> bool {
         use ErrorCode::*;
         matches!(
             (self, error),

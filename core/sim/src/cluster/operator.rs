@@ -141,7 +141,11 @@ impl Scenario {
         };
         settings.extend(EAGER_CLEANER);
 
-        let replicas = self.shape.brokers.len().min(3) as i16;
+        let replicas = if self.shape.names_replication {
+            self.shape.brokers.len().min(3) as i16
+        } else {
+            -1
+        };
         self.admin.queue.push_back(Operation::CreateTopic {
             name: name.into(),
             partitions,

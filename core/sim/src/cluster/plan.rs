@@ -40,8 +40,10 @@ pub enum Feature {
     OlderRelease,
     /// Faults of the network last four times as long, and so pile up.
     LastingCuts,
-    /// `ottla.log.sync=journal`, with so small a journal that it is reused all the time.
+    /// The default of `ottla.log.sync`, with so small a journal that it is reused all the time.
     Journal,
+    /// Nothing names a replication factor or `min.insync.replicas`, so topics follow the cluster.
+    Following,
 }
 
 impl Feature {
@@ -63,11 +65,13 @@ impl Feature {
         Self::OlderRelease,
         Self::LastingCuts,
         Self::Journal,
+        Self::Following,
     ];
 
     /// Returns the probability, in per cent, that a simulation run enables this feature.
     fn percent_of_runs(self) -> u64 {
         match self {
+            Self::Journal | Self::Following => 70,
             Self::Tombstones | Self::Compaction => 65,
             Self::Retention | Self::Tiering | Self::Transactions => 45,
             Self::Growth | Self::OlderRelease => 12,
@@ -144,23 +148,26 @@ pub(super) struct Plan {
     pub faults: Vec<Fault>,
     /// `request.timeout.ms` of all clients.
     pub request_timeout_ms: i64,
-    pub has_one_broker: bool,
+    pub(crate) has_one_broker: bool,
 }
 
 impl Plan {
     /// Picks a run's features and faults at random, within the preset.
-    pub fn draw(preset: Preset, rng: &mut Rng) -> Self {
+    pub(crate) fn draw(preset: Preset, rng: &mut Rng) -> Self {
         let (fixed, optional) = preset.features();
-        let drawn = optional
-            .iter()
+        let defaults = [Feature::Journal, Feature::Following];
+        let drawn = (optional.iter())
+            .filter(|feature| !defaults.contains(feature))
+            .chain(&defaults)
             .filter(|feature| rng.chance(feature.percent_of_runs(), 100));
         let mut features: BTreeSet<Feature> = drawn.chain(fixed).copied().into_set();
         // The older release has neither share groups nor a balancer.
         if features.contains(&Feature::Shares) || features.contains(&Feature::Growth) {
             features.remove(&Feature::OlderRelease);
         }
-        if features.contains(&Feature::Growth) {
-            features.remove(&Feature::Journal);
+        // With a minimum of 1, only syncs let a node lose its power.
+        if !features.contains(&Feature::Journal) {
+            features.remove(&Feature::Following);
         }
         if !features.contains(&Feature::Copiers) {
             features.remove(&Feature::ExhaustedEpochs);
@@ -188,17 +195,17 @@ impl Plan {
     }
 
     /// Tells whether `feature` is switched on in this simulation run.
-    pub fn has(&self, feature: Feature) -> bool {
+    pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
 
     /// Tells whether this simulation run may inject `fault`.
-    pub fn may_meet(&self, fault: Fault) -> bool {
+    pub(crate) fn may_meet(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }
 
     /// Returns the settings that all nodes of the run share.
-    pub fn node_settings(&self) -> Vec<(&'static str, &'static str)> {
+    pub(crate) fn node_settings(&self) -> Vec<(&'static str, &'static str)> {
         let mut settings = vec![
             ("auto.create.topics.enable", "false"),
             ("errors.deadletterqueue.auto.create.topics.enable", "true"),
@@ -258,8 +265,13 @@ fn draw_cluster_faults(preset: Preset, features: &BTreeSet<Feature>, rng: &mut R
 
     let is_drawn = |rng: &mut Rng, fault: &Fault| {
         let tests_journal = features.contains(&Feature::Journal)
-            && matches!(fault, Fault::PowerLossOfAll | Fault::AimedPowerLoss);
-        if tests_journal || preset.favoured_faults().contains(fault) {
+            && matches!(
+                fault,
+                Fault::PowerLossOfAll | Fault::AimedPowerLoss | Fault::Outage
+            );
+        if tests_journal {
+            rng.chance(2, 5)
+        } else if preset.favoured_faults().contains(fault) {
             rng.chance(2, 3)
         } else {
             rng.chance(density * fault.base_percentage(), 100)

@@ -73,6 +73,10 @@ pub enum Promise {
     AnyNodeMayDie,
     /// A replica that opens after a kill has all records that it had counted as durable.
     DurableKept,
+    /// After a power cut of all nodes that sync, any two replicas serve, with no unclean election.
+    TwoReplicasServe,
+    /// A topic that names no replication factor has three replicas, and a minimum of two.
+    TopicsFollow,
 }
 
 impl Promise {
@@ -116,6 +120,8 @@ impl Promise {
         Self::CopiesAQuarter,
         Self::AnyNodeMayDie,
         Self::DurableKept,
+        Self::TwoReplicasServe,
+        Self::TopicsFollow,
     ];
 }
 
@@ -124,13 +130,13 @@ impl Promise {
 pub(super) struct InvariantChecks {
     pub of_cluster: Checks<Promise>,
     /// The checks of logs, groups and restarts.
-    pub of_logs: Checks<Checker>,
+    pub(crate) of_logs: Checks<Checker>,
 }
 
 impl InvariantChecks {
     /// Records one check of the simulation invariant `guarantee`. If `is_kept` is false, records a
     /// violation with the message that `sentence` builds.
-    pub fn check<G: Guarantee>(
+    pub(crate) fn check<G: Guarantee>(
         &mut self,
         guarantee: G,
         is_kept: bool,
@@ -140,7 +146,7 @@ impl InvariantChecks {
     }
 
     /// Returns whether any invariant has been violated.
-    pub fn is_broken(&self) -> bool {
+    pub(crate) fn is_broken(&self) -> bool {
         !self.of_cluster.violations.is_empty() || !self.of_logs.violations.is_empty()
     }
 }

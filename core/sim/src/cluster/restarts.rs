@@ -77,7 +77,7 @@ const DEATHS: [(Moment, [Fault; 2]); 5] = [
 
 impl Death {
     /// Returns the death that `fault` stands for, if it is one.
-    pub fn of(fault: Fault) -> Option<Self> {
+    pub(crate) fn of(fault: Fault) -> Option<Self> {
         let (moment, [_, power_loss]) =
             DEATHS.iter().find(|(_, faults)| faults.contains(&fault))?;
         Some(Self {
@@ -86,7 +86,7 @@ impl Death {
         })
     }
 
-    pub fn random(rng: &mut Rng) -> Self {
+    pub(crate) fn random(rng: &mut Rng) -> Self {
         let (moment, _) = one_of(rng, &DEATHS);
         Self {
             moment,
@@ -95,7 +95,7 @@ impl Death {
     }
 
     /// Draws a death after which the next start is left alone.
-    pub fn simple(rng: &mut Rng) -> Self {
+    pub(crate) fn simple(rng: &mut Rng) -> Self {
         let moment = one_of(rng, &[Moment::Now, Moment::Stopped]);
         Self {
             moment,
@@ -115,7 +115,7 @@ pub(super) struct Allowance {
     /// All disks may lack their unsynced data.
     is_power_lost: bool,
     /// This disk has failed, and may lack its unsynced data.
-    pub failed_device: Option<usize>,
+    pub(crate) failed_device: Option<usize>,
     /// Writes were in progress, so the broker may know more than it did before.
     pub is_interrupted: bool,
 }

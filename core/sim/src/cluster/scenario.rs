@@ -1,11 +1,11 @@
 //! [`Scenario`]: one run of a cluster, with the workloads and faults that its seed draws.
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_client::{Session, SessionConfig};
 use ottla_node::metadata::MetadataVersion;
+use ottla_planted::{Mutation, Planted};
 
 use super::admin::Admin;
 use super::checkers::Observations;
@@ -179,6 +179,11 @@ impl Scenario {
             .has(Feature::ShortExpiries)
             .then_some(PRODUCER_EXPIRY_MS);
         run.shape.syncs_first |= run.plan.has(Feature::Journal);
+        if run.plan.has(Feature::Following) {
+            // That is the minimum while a topic has fewer than three replicas.
+            run.shape.min_insync_replicas = 1;
+            run.shape.names_replication = false;
+        }
         run.set_up_nodes(Planted::new(mutation));
         run.journal.push(format!("{:?}", run.shape));
         run.await_health();

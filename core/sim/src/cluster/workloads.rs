@@ -24,7 +24,7 @@ use super::scenario::Scenario;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workloads {
     pub writers: Vec<Writer>,
-    pub auditor: Option<Auditor>,
+    pub(crate) auditor: Option<Auditor>,
     transactions: Transactions,
     copiers: Option<Copiers>,
     groups: Vec<Group>,
@@ -33,7 +33,7 @@ pub(super) struct Workloads {
 
 impl Workloads {
     /// Starts the simulated producers, consumers and other clients that the run's plan calls for.
-    pub fn start(run: &mut Scenario) -> Self {
+    pub(crate) fn start(run: &mut Scenario) -> Self {
         if run.plan.has(Feature::ExhaustedEpochs) {
             copiers::use_up_epochs(run);
         }
@@ -48,7 +48,7 @@ impl Workloads {
     }
 
     /// Handles the clients' events, and gives them work.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         self.writers.iter_mut().for_each(|writer| writer.poll(run));
         self.transactions.poll(run);
         self.copiers
@@ -62,7 +62,7 @@ impl Workloads {
     }
 
     /// Kills clients, and starts others in their places.
-    pub fn kill_clients(&mut self, run: &mut Scenario) {
+    pub(crate) fn kill_clients(&mut self, run: &mut Scenario) {
         let writer = run.rng.below(self.writers.len() as u64) as usize;
         match run.rng.below(3) {
             0 => self.writers[writer].restart(run),
@@ -77,7 +77,7 @@ impl Workloads {
     /// Kills one worker in each of two workloads, or pauses it unless `is_killed`, and starts a
     /// replacement. The workloads are exactly-once copying between topics, and share consumption.
     /// Returns `false` if the run has neither.
-    pub fn replace_workers(&mut self, run: &mut Scenario, is_killed: bool) -> bool {
+    pub(crate) fn replace_workers(&mut self, run: &mut Scenario, is_killed: bool) -> bool {
         self.copiers
             .iter_mut()
             .for_each(|copiers| copiers.replace_worker(run, is_killed));
@@ -89,12 +89,12 @@ impl Workloads {
 
     /// Makes the members of the first simulated group leave, so that the group can be deleted. New
     /// members join afterwards.
-    pub fn dissolve_group(&mut self, run: &mut Scenario) -> Option<()> {
+    pub(crate) fn dissolve_group(&mut self, run: &mut Scenario) -> Option<()> {
         self.groups.first_mut()?.dissolve(run)
     }
 
     /// Notes that a group was deleted. Its next members must read everything again.
-    pub fn forget_group(&mut self, id: &str) {
+    pub(crate) fn forget_group(&mut self, id: &str) {
         self.groups
             .iter_mut()
             .filter(|group| group.id == id)
@@ -103,7 +103,7 @@ impl Workloads {
 
     /// Checks the guarantees of each simulated workload: transactions, clients that copy between
     /// topics, consumer groups and the share group.
-    pub fn inspect(&self, run: &mut Scenario) {
+    pub(crate) fn inspect(&self, run: &mut Scenario) {
         self.transactions.inspect(run);
         self.copiers.iter().for_each(|copiers| copiers.inspect(run));
         self.groups.iter().for_each(|group| group.inspect(run));
@@ -112,7 +112,7 @@ impl Workloads {
 
     /// Describes the first unfinished work found among the simulated clients, or returns `None` if
     /// all have finished.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         (self.writers.iter().find_map(Writer::outstanding))
             .or_else(|| self.transactions.outstanding(run))
             .or_else(|| self.copiers.as_ref()?.outstanding(run))

@@ -3,7 +3,7 @@
 use ottla_base::time::{Instant, Now};
 use ottla_client::share_consumer::ShareConsumer;
 use ottla_client::{Consumer, LinkEffect, Producer, Session};
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 
 use crate::{ProcessId, Program, ProgramEvent, SimDisk, World};
 

@@ -9,7 +9,7 @@ use crate::{Program, SimDisk, World};
 /// A simulated fault that delays one API's requests or responses until the client has timed out. To
 /// find them, it needs the simulation's recording of network frames to be on.
 #[derive(Clone, Copy, Debug)]
-pub struct LateFrames {
+pub(crate) struct LateFrames {
     pub api: ApiKey,
     pub is_response: bool,
     /// The clients' `request.timeout.ms`.
@@ -22,7 +22,7 @@ impl LateFrames {
     /// Makes clients' calls to one API time out in the simulation, by delaying either the requests
     /// or the responses. Each such frame sent since this method last ran is delayed with a
     /// probability of one half.
-    pub fn hold_back(&mut self, world: &mut World<SimDisk, impl Program>, rng: &mut Rng) {
+    pub(crate) fn hold_back(&mut self, world: &mut World<SimDisk, impl Program>, rng: &mut Rng) {
         let seen = std::mem::replace(&mut self.seen, world.tally().frames);
         let new = world
             .flights()

@@ -9,11 +9,11 @@ pub(crate) mod late;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_client::{SessionConfig, Target};
 use ottla_node::broker::Node;
 use ottla_node::metadata::{MetadataImage, MetadataVersion};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::ApiKey;
 
 use self::client::Client;

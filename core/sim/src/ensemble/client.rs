@@ -6,16 +6,16 @@ use bytes::Bytes;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
-use ottla_log::record::Compressors;
 use ottla_node::config::zookeeper::ZOOKEEPER_PORT;
 use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
 use ottla_node::zookeeper::op;
+use ottla_record::Compressors;
 
 use super::{Promise, Promises};
 use crate::{Program, ProgramEvent};
 
 /// The session time-out, in ms.
-pub const SESSION_MS: i64 = 10_000;
+pub(crate) const SESSION_MS: i64 = 10_000;
 /// How long a server may keep serving before it notices that there is no leader, ms.
 const UNHEARD_MS: i64 = 5_000;
 /// The client tries another server after this long without a response, in ms.
@@ -29,7 +29,7 @@ const EPHEMERAL: i32 = 1;
 /// A simulated client's acknowledged write to a znode: the resulting version, the value, and the
 /// times of request and response.
 #[derive(Clone, Copy, Debug)]
-pub struct Written {
+pub(crate) struct Written {
     pub version: i32,
     pub value: i64,
     pub since: Instant,
@@ -55,7 +55,7 @@ enum PendingRequest {
 
 /// A client that reads and conditionally writes one znode, and checks what it sees.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     rng: Rng,
     now: Instant,
     servers: u64,
@@ -68,7 +68,7 @@ pub struct Client {
     /// The time of the last frame received, or of the start of the current connection attempt.
     heard_at: Instant,
     /// The time of the last response.
-    pub served_at: Instant,
+    pub(crate) served_at: Instant,
     /// The time of the first response after a silence that the session may not survive, since the
     /// leader may not have heard from the client in time.
     back_at: Instant,
@@ -92,7 +92,7 @@ pub struct Client {
 
 impl Client {
     /// Creates a simulated ZooKeeper client, not yet connected, for an ensemble of `servers` nodes.
-    pub fn new(rng: Rng, servers: u64, only_reads: bool) -> Self {
+    pub(crate) fn new(rng: Rng, servers: u64, only_reads: bool) -> Self {
         Self {
             rng,
             now: Instant(0),

@@ -8,10 +8,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
+use ottla_planted::{Mutation, Planted};
 
 use self::client::{Client, Written};
 use super::cluster::nodes::Shape;

@@ -1,10 +1,10 @@
 use std::collections::BTreeSet;
 
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_log::LogStore as _;
 use ottla_node::quorum::{QuorumState, join, metadata_dir};
+use ottla_planted::Planted;
 
 use super::{Ensemble, Promise, run};
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::batches;
 use ottla_node::quorum::raft::{ReplicaKey, Request, Response, RoleName};
+use ottla_record::batches;
 
 use super::ledger::Ledger;
 use super::node::{Asker, Node};
@@ -191,7 +191,13 @@ impl Checkers {
 
     /// Records, for the election checks, the vote that replica `key` grants to the candidate
     /// `asker` in `response`. Other responses are ignored.
-    pub fn replied(&mut self, _: i32, key: Option<ReplicaKey>, asker: &Asker, response: &Response) {
+    pub(crate) fn replied(
+        &mut self,
+        _: i32,
+        key: Option<ReplicaKey>,
+        asker: &Asker,
+        response: &Response,
+    ) {
         let (
             Response::Vote(response),
             Asker::Replica {
@@ -359,7 +365,7 @@ impl Checkers {
     }
 
     /// Checks that a committed batch equals the first one seen at its offset on any replica.
-    fn check_committed_batch(&mut self, id: i32, batch: &ottla_log::record::Batch) {
+    fn check_committed_batch(&mut self, id: i32, batch: &ottla_record::Batch) {
         let committed = CommittedBatch {
             next_offset: batch.next_offset(),
             epoch: batch.partition_leader_epoch,
@@ -398,7 +404,7 @@ impl Checkers {
 
     /// Checks that `bytes`, the log of Raft replica `id`, holds the same batches as the quorum has
     /// committed at those offsets.
-    pub fn log_is(&mut self, id: i32, bytes: &Bytes) {
+    pub(crate) fn log_is(&mut self, id: i32, bytes: &Bytes) {
         for batch in batches(bytes).map_while(Result::ok) {
             let found = self
                 .committed

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::compression::Compressors;
-use ottla_log::record::{BatchBuilder, BatchOptions, ControlRecordType, batches};
 use ottla_node::quorum::SnapshotId;
 use ottla_node::quorum::control;
 use ottla_node::quorum::raft::VoterSet;
+use ottla_record::compression::Compressors;
+use ottla_record::{BatchBuilder, BatchOptions, ControlRecordType, batches};
 
 /// The test state machine of a Raft replica: a map in which each committed record sets one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Ledger {
 
 /// Builds a record batch with one record for each `(key, value)` in `changes`, timestamped `wall`.
 /// Its leader epoch is assigned when it is appended.
-pub fn batch(wall: i64, changes: &[(u32, u64)]) -> Bytes {
+pub(crate) fn batch(wall: i64, changes: &[(u32, u64)]) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     for (key, value) in changes {
         batch.append(

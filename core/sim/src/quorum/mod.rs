@@ -16,6 +16,6 @@ mod scenario;
 mod tests;
 mod world;
 
-pub use checkers::{Checker, Checkers};
+pub use checkers::Checker;
 pub use scenario::{Fault, Report, Scenario, run};
-pub use world::{Counts, World};
+pub use world::World;

@@ -13,11 +13,11 @@ pub struct Network {
     /// The longest delay of most messages, in µs.
     pub delay_max_us: u64,
     /// One in a hundred messages takes up to this much longer, in µs.
-    pub straggling_us: u64,
+    pub(crate) straggling_us: u64,
     /// The number of messages in a thousand that are lost.
-    pub lost_permille: u64,
+    pub(crate) lost_permille: u64,
     /// The number of messages in a thousand that arrive twice.
-    pub repeated_permille: u64,
+    pub(crate) repeated_permille: u64,
     /// Directions that carry nothing.
     cut: BTreeSet<(i32, i32)>,
 }
@@ -54,7 +54,7 @@ impl Network {
 
     /// Decides at random how a message crosses the simulated network, and returns the delay of each
     /// delivery in µs. A lost message has no deliveries, and a duplicated one has two.
-    pub fn carry(&self, from: i32, to: i32, rng: &mut Rng) -> Vec<u64> {
+    pub(crate) fn carry(&self, from: i32, to: i32, rng: &mut Rng) -> Vec<u64> {
         if self.is_cut(from, to) || rng.chance(self.lost_permille, 1_000) {
             return Vec::new();
         }

@@ -11,7 +11,7 @@ use super::ledger::Ledger;
 use crate::SimDisk;
 
 /// Where the replicas keep their logs.
-pub const ROOT: &str = "./data";
+pub(crate) const ROOT: &str = "./data";
 
 /// The sender of a request that a simulated Raft replica has yet to answer: another replica or the
 /// administrator.
@@ -65,7 +65,7 @@ impl Clock {
 
     /// Converts a reading of this node's drifting clock to simulation time in µs. The result is the
     /// first time at which the clock shows `instant` or later.
-    pub fn world_us(&self, instant: Instant) -> u64 {
+    pub(crate) fn world_us(&self, instant: Instant) -> u64 {
         let world = (u128::from(instant.0) * 1_000_000).div_ceil(self.rate());
         u64::try_from(world).unwrap_or(u64::MAX)
     }
@@ -110,7 +110,7 @@ impl Node {
     }
 
     /// Returns the newest version of an API that the replica supports.
-    pub fn newest_version(&self, api_key: ApiKey) -> i16 {
+    pub(crate) fn newest_version(&self, api_key: ApiKey) -> i16 {
         let is_versioned = self.config.static_voters.is_empty();
         let newest = ottla_node::quorum::raft::rpc::VERSIONS
             .iter()

@@ -6,7 +6,6 @@ use std::io::IoSlice;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::tree::BTreeMap;
 use ottla_log::{LogConfig, LogStore as _};
@@ -14,6 +13,7 @@ use ottla_node::machine::SyncTarget;
 use ottla_node::quorum::control::{Endpoints, KRAFT_VERSIONS, Voter};
 use ottla_node::quorum::raft::{QuorumConfig, RoleName, VoterSet};
 use ottla_node::quorum::{METADATA_DIR, METADATA_TOPIC, SnapshotId, join};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::Uuid;
 
 use super::checkers::{Checker, Checkers};
@@ -744,7 +744,7 @@ impl Scenario {
                 let bytes = quorum
                     .read_committed(&mut node.disk, offset, u64::MAX)
                     .unwrap_or_default();
-                let next = ottla_log::record::batches(&bytes)
+                let next = ottla_record::batches(&bytes)
                     .map_while(Result::ok)
                     .last()
                     .map(|last| last.next_offset());

@@ -1,4 +1,4 @@
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 
 use super::{Checker, Scenario, run};
 

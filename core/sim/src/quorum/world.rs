@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::BatchView;
 use ottla_log::{AppendBatch, LogStore as _};
 use ottla_node::quorum::join;
 use ottla_node::quorum::raft::{
     AppendError, Failure, Peer, Quorum, QuorumCx, QuorumEffect, QuorumEvent, ReplicaKey, Request,
     RequestId, Response,
 };
+use ottla_planted::Planted;
 use ottla_protocol::messages::ApiVersionsResponse;
 use ottla_protocol::messages::api_versions_response::SupportedFeatureKey;
 use ottla_protocol::{ApiKey, Str};
+use ottla_record::BatchView;
 
 use super::checkers::Checkers;
 use super::ledger::Ledger;
@@ -32,7 +32,7 @@ const JOURNAL_MAX: usize = 60;
 /// The most events at one instant. More mean that a replica keeps asking to be woken.
 const EVENTS_AT_ONCE_MAX: u32 = 20_000;
 /// The port that replicas listen on.
-pub const PORT: u16 = 9093;
+pub(crate) const PORT: u16 = 9093;
 
 /// A future event in the quorum simulation: a message arrives, a request fails, a disk sync
 /// completes or a node's timer fires.
@@ -139,7 +139,7 @@ pub struct World {
     /// The latest events, for debugging a seed.
     pub journal: VecDeque<String>,
     /// One in this many syncs is slow; 0 for none.
-    pub slow_syncs: u64,
+    pub(crate) slow_syncs: u64,
     queue: Agenda<ScheduledEvent>,
     next_request: u64,
     rng: Rng,
@@ -180,7 +180,7 @@ impl World {
 
     /// Adds a timestamped line about node `id` to the simulation's debugging log, which keeps the
     /// last `JOURNAL_MAX` lines.
-    pub fn tell_of(&mut self, id: i32, what: std::fmt::Arguments<'_>) {
+    pub(crate) fn tell_of(&mut self, id: i32, what: std::fmt::Arguments<'_>) {
         if self.journal.len() >= JOURNAL_MAX {
             self.journal.pop_front();
         }
@@ -847,7 +847,7 @@ impl World {
 }
 
 /// Returns the candidate and epoch of a vote request, or `None` for a pre-vote or another request.
-pub fn vote_asked(request: &Request) -> Option<(ReplicaKey, i32)> {
+pub(crate) fn vote_asked(request: &Request) -> Option<(ReplicaKey, i32)> {
     let Request::Vote(request) = request else {
         return None;
     };
@@ -870,6 +870,6 @@ fn node_at(host: &Str) -> Option<i32> {
 }
 
 /// Returns a node's host name.
-pub fn host(id: i32) -> Str {
+pub(crate) fn host(id: i32) -> Str {
     format!("n{id}").into()
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::rng::Rng;
-use ottla_base::trace::TraceEvent;
 use ottla_log::{Log, LogStore as _};
 use ottla_node::config::{CleanupPolicy, Origin, Setting};
+use ottla_node::trace::TraceEvent;
 
 use super::*;
 
@@ -21,6 +21,7 @@ fn compacting_at(rate: &str, delete: bool) -> BrokerConfig {
         ("log.cleaner.backoff.ms", "500"),
         ("log.cleaner.io.buffer.size", "4096"),
         ("log.cleaner.io.max.bytes.per.second", rate),
+        ("ottla.log.sync", "none"),
         ("replica.high.watermark.checkpoint.interval.ms", "1000"),
         ("ottla.shards", "2"),
     ];
@@ -315,7 +316,7 @@ impl Killed {
             for segment in partition.log().segments() {
                 let path = format!("{}/{:020}.log", partition.log().dir(), segment.base_offset);
                 let bytes = Bytes::from(store.read(&path).unwrap());
-                for batch in ottla_log::record::batches(&bytes) {
+                for batch in ottla_record::batches(&bytes) {
                     let batch = batch.unwrap();
                     batch.check_crc().unwrap();
                     for record in batch.records(&Compressors::default()).unwrap() {

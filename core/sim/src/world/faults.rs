@@ -10,7 +10,7 @@ use crate::{Disk, Host, Network};
 /// A simulated fault that keeps new connections from reaching a healthy host. Either its name does
 /// not resolve, or each connection is accepted and closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Astray {
+pub(crate) enum Astray {
     /// The node's name cannot be resolved.
     Nameless,
     /// Connections are accepted in the host's place, and closed at once.
@@ -53,7 +53,7 @@ impl<S: Disk, P: Program> World<S, P> {
     }
 
     /// Pauses the broker's process for this long. Its operating system keeps accepting connections.
-    pub fn pause_host(&mut self, id: i32, microseconds: u64) {
+    pub(crate) fn pause_host(&mut self, id: i32, microseconds: u64) {
         self.paused.insert(id, Instant(self.now.0 + microseconds));
     }
 
@@ -154,12 +154,12 @@ impl<S: Disk, P: Program> World<S, P> {
 
     /// Returns the simulated time at which the last response sent by host `id` reaches its
     /// receiver, or the current time if there is none.
-    pub fn last_arrival(&self, id: i32) -> Instant {
+    pub(crate) fn last_arrival(&self, id: i32) -> Instant {
         self.links.last_from(id).unwrap_or(self.now)
     }
 
     /// Sets the delay and loss rate of later messages.
-    pub fn set_network(&mut self, network: Network) {
+    pub(crate) fn set_network(&mut self, network: Network) {
         self.config.network = network;
     }
 
@@ -172,7 +172,7 @@ impl<S: Disk, P: Program> World<S, P> {
     /// Breaks all of a host's connections, and makes it unreachable until [`World::join`] heals the
     /// network. `astray` selects how new connections fail: the host's name does not resolve, or
     /// they are closed at once.
-    pub fn lead_astray(&mut self, id: i32, astray: Astray) {
+    pub(crate) fn lead_astray(&mut self, id: i32, astray: Astray) {
         self.astray.insert(id, astray);
         for connection in self
             .links
@@ -206,7 +206,7 @@ impl<S: Disk, P: Program> World<S, P> {
 
     /// Breaks a random connection, whose frames in flight are lost. Returns `false` if there is
     /// none.
-    pub fn cut_connection(&mut self) -> bool {
+    pub(crate) fn cut_connection(&mut self) -> bool {
         let chosen = self.rng.below(self.links.len());
         let chosen = self.links.nth(chosen);
         chosen.is_some_and(|connection| self.break_connection(connection))

@@ -75,7 +75,7 @@ pub(super) struct Flights {
 
 impl Flights {
     /// Records a sent frame, if recording was enabled with `World::watch_flights`.
-    pub fn begin(&mut self, number: u64, flight: impl FnOnce() -> Flight) {
+    pub(crate) fn begin(&mut self, number: u64, flight: impl FnOnce() -> Flight) {
         if !self.is_watched {
             return;
         }
@@ -92,14 +92,14 @@ impl Flights {
     }
 
     /// Notes that a frame has arrived, or was lost with its connection.
-    pub fn end(&mut self, number: u64) {
+    pub(crate) fn end(&mut self, number: u64) {
         if let Some(flight) = self.get_mut(number) {
             flight.is_over = true;
         }
     }
 
     /// Returns the recorded network frame with this sequence number, if it is still kept.
-    pub fn get_mut(&mut self, number: u64) -> Option<&mut Flight> {
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut Flight> {
         let at = self
             .by_number
             .binary_search_by_key(&number, |(number, _)| *number)
@@ -115,7 +115,7 @@ pub(super) struct PendingRequests(Vec<Question>);
 impl PendingRequests {
     /// Records a request frame as awaiting its response, and returns the API, version and
     /// correlation id at its start. Returns `None` if it is not a Kafka request.
-    pub fn note(&mut self, frame: &[u8]) -> Option<Question> {
+    pub(crate) fn note(&mut self, frame: &[u8]) -> Option<Question> {
         let number = |at: usize| Some(i16::from_be_bytes(frame.get(at..at + 2)?.try_into().ok()?));
         let correlation_id = i32::from_be_bytes(frame.get(4..8)?.try_into().ok()?);
         let api = ApiKey::from_key(number(0)?)?;
@@ -140,7 +140,7 @@ impl PendingRequests {
 
     /// Removes and returns the pending request with the same correlation id as the response in
     /// `frame`.
-    pub fn answered(&mut self, frame: &[u8]) -> Option<Question> {
+    pub(crate) fn answered(&mut self, frame: &[u8]) -> Option<Question> {
         let correlation_id = i32::from_be_bytes(frame.get(..4)?.try_into().ok()?);
         let at = self
             .0

@@ -37,7 +37,7 @@ pub(super) enum Opener {
 impl Opener {
     /// Returns the id by which the simulated network knows a connection's initiator. A host has its
     /// own id, and all client processes share the id `CLIENTS`.
-    pub fn place(self) -> i32 {
+    pub(crate) fn place(self) -> i32 {
         match self {
             Self::Process(_) => CLIENTS,
             Self::Host { id, .. } => id,
@@ -56,15 +56,15 @@ impl Opener {
 /// The state of a simulated connection between its opener and a host, for both directions.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
-    pub opener: Opener,
+    pub(crate) opener: Opener,
     pub link: LinkId,
     pub host: i32,
     /// The port of the host's listener.
     pub port: u16,
     /// The incarnation of the host's process, once it has accepted the connection.
     pub incarnation: u64,
-    pub last_to_host: Instant,
-    pub last_to_opener: Instant,
+    pub(crate) last_to_host: Instant,
+    pub(crate) last_to_opener: Instant,
     asked: PendingRequests,
     /// The host has answered the first request, which asks for its API versions.
     has_versions: bool,
@@ -89,29 +89,29 @@ impl Links {
         connection
     }
 
-    pub fn get(&self, connection: ConnectionId) -> Option<&Link> {
+    pub(crate) fn get(&self, connection: ConnectionId) -> Option<&Link> {
         self.all.get(&connection)
     }
 
     /// Removes a connection from the simulated network, and returns its state. Neither end is
     /// notified.
-    pub fn remove(&mut self, connection: ConnectionId) -> Option<Link> {
+    pub(crate) fn remove(&mut self, connection: ConnectionId) -> Option<Link> {
         let link = self.all.remove(&connection)?;
         self.by_opener.remove(&(link.opener, link.link));
         Some(link)
     }
 
     /// Returns the connection at this index among all connections.
-    pub fn nth(&self, index: u64) -> Option<ConnectionId> {
+    pub(crate) fn nth(&self, index: u64) -> Option<ConnectionId> {
         self.all.keys().nth(usize::try_from(index).ok()?).copied()
     }
 
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.all.len() as u64
     }
 
     /// Returns the ids of the simulated connections that satisfy the predicate `is_one`.
-    pub fn of(&self, is_one: impl Fn(&Link) -> bool) -> Vec<ConnectionId> {
+    pub(crate) fn of(&self, is_one: impl Fn(&Link) -> bool) -> Vec<ConnectionId> {
         self.all
             .iter()
             .filter(|(_, link)| is_one(link))
@@ -122,7 +122,7 @@ impl Links {
     /// Ensures that frames sent from now on in one direction of a simulated connection arrive no
     /// earlier than `at`, so that they cannot overtake an earlier frame. `to` selects the receiver:
     /// the accepting host's id for that host, or anything else for the side that connected.
-    pub fn not_before(&mut self, connection: ConnectionId, to: Option<i32>, at: Instant) {
+    pub(crate) fn not_before(&mut self, connection: ConnectionId, to: Option<i32>, at: Instant) {
         if let Some(link) = self.all.get_mut(&connection) {
             let last = if to == Some(link.host) {
                 &mut link.last_to_host
@@ -135,7 +135,7 @@ impl Links {
 
     /// Returns the simulated time by which everything that `host` has sent back to its clients will
     /// have arrived. Returns `None` if nobody is connected to it.
-    pub fn last_from(&self, host: i32) -> Option<Instant> {
+    pub(crate) fn last_from(&self, host: i32) -> Option<Instant> {
         self.all
             .values()
             .filter(|link| link.host == host)

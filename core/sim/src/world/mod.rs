@@ -11,23 +11,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now, Timestamp};
-use ottla_base::trace::TraceEvent;
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
-use ottla_log::record::Compressors;
 use ottla_node::config::BrokerConfig;
 use ottla_node::machine::{Effect, SyncCompletion};
+use ottla_node::trace::TraceEvent;
+use ottla_planted::Planted;
+use ottla_record::Compressors;
 
-pub use self::faults::Astray;
+pub(crate) use self::faults::Astray;
 use self::faults::FOREVER;
 use self::flights::Flights;
-pub use self::flights::{Flight, Party, Question};
+pub use self::flights::{Flight, Party};
 pub use self::links::CLIENTS;
 use self::links::{Links, Opener};
-pub use self::older::older_metadata_version;
+pub(crate) use self::older::older_metadata_version;
 use self::outside::ExternalLinks;
 use self::remote::{Call, RemoteStore};
 use super::agenda::{Agenda, Digest};
@@ -284,7 +284,8 @@ impl<S: Disk, P: Program> World<S, P> {
     }
 
     /// Returns the number of scheduled events.
-    pub fn pending_events(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn pending_events(&self) -> usize {
         self.queue.len()
     }
 
@@ -304,12 +305,12 @@ impl<S: Disk, P: Program> World<S, P> {
     }
 
     /// Injects a deliberate bug into every host that is set up from now on, to test the checkers.
-    pub fn plant(&mut self, planted: Planted) {
+    pub(crate) fn plant(&mut self, planted: Planted) {
         self.planted = planted;
     }
 
     /// Limits a host to the API versions of the previous release, as in a rolling upgrade.
-    pub fn make_older(&mut self, id: i32) {
+    pub(crate) fn make_older(&mut self, id: i32) {
         self.older.insert(id);
     }
 
@@ -340,7 +341,7 @@ impl<S: Disk, P: Program> World<S, P> {
 
     /// Makes a simulated broker hand its partition leaderships to other brokers. The broker keeps
     /// serving its clients until it is stopped.
-    pub fn relieve_host(&mut self, id: i32) {
+    pub(crate) fn relieve_host(&mut self, id: i32) {
         let now = self.now_at(id);
         let effects = self.hosts.get_mut(&id).map(|host| host.leave(now));
         self.execute_host_effects(id, effects.unwrap_or_default());

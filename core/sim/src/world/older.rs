@@ -21,7 +21,7 @@ const NEWEST: [(ApiKey, i16); 7] = [
 ];
 
 /// Returns the metadata version of the previous release, at which a mixed cluster stays.
-pub fn older_metadata_version() -> MetadataVersion {
+pub(crate) fn older_metadata_version() -> MetadataVersion {
     MetadataVersion::from_release("4.0").expect("a release")
 }
 

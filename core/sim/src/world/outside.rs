@@ -29,7 +29,7 @@ impl ExternalLinks {
     /// Diverts a simulated program's network action (open, send or close) to the attached real
     /// cluster. If no real cluster is attached, returns the action for the simulated network to
     /// carry out.
-    pub fn take(&mut self, process: ProcessId, effect: LinkEffect) -> Option<LinkEffect> {
+    pub(crate) fn take(&mut self, process: ProcessId, effect: LinkEffect) -> Option<LinkEffect> {
         if !self.is_open {
             return Some(effect);
         }
@@ -49,7 +49,7 @@ impl ExternalLinks {
 
     /// Closes all of a simulated process's connections to the real cluster that the simulation is
     /// attached to.
-    pub fn leave(&mut self, process: ProcessId) {
+    pub(crate) fn leave(&mut self, process: ProcessId) {
         let left: Vec<LinkId> = self
             .links
             .keys()

@@ -25,7 +25,7 @@ pub(crate) struct RemoteStore {
     /// The partition and the offsets of every copy that has begun.
     begun: Vec<(TopicIdPartition, Range<i64>)>,
     /// Half of the failed requests have their effect all the same.
-    pub failures_in_100: u64,
+    pub(crate) failures_in_100: u64,
     pub delay_max_ms: u64,
     /// The warnings that brokers have logged.
     pub warnings: BTreeSet<String>,

@@ -2,20 +2,19 @@
 
 use std::fmt;
 
-use ottla_base::json::Json;
 use ottla_base::small_map::SmallMap;
 use ottla_node::broker::authorizer::{CLUSTER_OPERATIONS, GROUP_OPERATIONS, TOPIC_OPERATIONS};
 use ottla_node::metadata::acls::{
     OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, named,
 };
 use ottla_protocol::Str;
+use serde::Serialize;
 
 use crate::failure::Refusal;
-use crate::json_output::{object, string};
 use crate::options::Options;
 
 /// The code of the filter that matches any resource type, pattern type, operation or permission.
-pub const ANY: i8 = 1;
+pub(crate) const ANY: i8 = 1;
 const ALL: i8 = 2;
 const READ: i8 = 3;
 const WRITE: i8 = 4;
@@ -49,7 +48,7 @@ const RESOURCES: [(&str, i8); 5] = [
 
 /// An error in the command-line arguments of `kafka-acls`.
 #[derive(Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// A usage error, which is printed with the help.
     Usage(String),
     /// An error that is printed like an error from the cluster.
@@ -59,7 +58,7 @@ pub enum Fault {
 /// An ACL resource pattern, which selects resources by name or prefix. Its resource type and
 /// pattern type are stored as the Kafka protocol's numeric codes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Pattern {
+pub(crate) struct Pattern {
     pub resource_type: i8,
     pub name: Option<Str>,
     pub pattern_type: i8,
@@ -67,7 +66,7 @@ pub struct Pattern {
 
 impl Pattern {
     /// The filter that matches all resources.
-    pub const EVERY: Self = Self {
+    pub(crate) const EVERY: Self = Self {
         resource_type: ANY,
         name: None,
         pattern_type: ANY,
@@ -90,7 +89,7 @@ impl fmt::Display for Pattern {
 
 /// An access control entry: it allows or denies an operation to a principal from a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub principal: Str,
     pub host: Str,
     pub operation: i8,
@@ -99,25 +98,26 @@ pub struct Entry {
 
 impl Entry {
     /// Formats this ACL entry and its resource `pattern` as one JSON object.
-    pub fn to_json(&self, pattern: &Pattern) -> Json {
-        object([
-            (
-                "resource_type",
-                string(named(&RESOURCE_TYPES, pattern.resource_type)),
-            ),
-            ("name", string(pattern.name.as_deref().unwrap_or_default())),
-            (
-                "pattern_type",
-                string(named(&PATTERN_TYPES, pattern.pattern_type)),
-            ),
-            ("principal", string(&self.principal)),
-            ("host", string(&self.host)),
-            ("operation", string(named(&OPERATIONS, self.operation))),
-            (
-                "permission_type",
-                string(named(&PERMISSION_TYPES, self.permission_type)),
-            ),
-        ])
+    pub(crate) fn to_json<'a>(&'a self, pattern: &'a Pattern) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Acl<'a> {
+            resource_type: &'a str,
+            name: &'a str,
+            pattern_type: &'a str,
+            principal: &'a str,
+            host: &'a str,
+            operation: &'a str,
+            permission_type: &'a str,
+        }
+        Acl {
+            resource_type: named(&RESOURCE_TYPES, pattern.resource_type),
+            name: pattern.name.as_deref().unwrap_or_default(),
+            pattern_type: named(&PATTERN_TYPES, pattern.pattern_type),
+            principal: &self.principal,
+            host: &self.host,
+            operation: named(&OPERATIONS, self.operation),
+            permission_type: named(&PERMISSION_TYPES, self.permission_type),
+        }
     }
 }
 
@@ -137,7 +137,7 @@ impl fmt::Display for Entry {
 
 /// The ACL entries that a `kafka-acls` command is to add or remove, grouped by resource pattern.
 #[derive(Debug)]
-pub struct Wanted(SmallMap<Pattern, Vec<Entry>>);
+pub(crate) struct Wanted(SmallMap<Pattern, Vec<Entry>>);
 
 impl IntoIterator for Wanted {
     type Item = (Pattern, Vec<Entry>);
@@ -155,7 +155,7 @@ impl IntoIterator for Wanted {
 impl Wanted {
     /// Works out which ACLs `kafka-acls --add` or `--remove` refers to. Expands shorthand options
     /// such as `--producer` into the ACLs that they stand for.
-    pub fn read(options: &Options) -> Result<Self, Fault> {
+    pub(crate) fn read(options: &Options) -> Result<Self, Fault> {
         let is_added = options.has("add");
         if is_added && ![LITERAL, PREFIXED].contains(&pattern_type(options)?) {
             let given = options
@@ -300,7 +300,7 @@ fn pattern_type(options: &Options) -> Result<i8, Fault> {
 
 /// Builds the ACL resource patterns from options such as `--topic` and `--cluster`. An empty list
 /// means all resources.
-pub fn patterns(options: &Options) -> Result<Vec<Pattern>, Fault> {
+pub(crate) fn patterns(options: &Options) -> Result<Vec<Pattern>, Fault> {
     let pattern_type = pattern_type(options)?;
     let mut patterns = Vec::new();
     for (option, resource_type) in RESOURCES {
@@ -324,7 +324,7 @@ pub fn patterns(options: &Options) -> Result<Vec<Pattern>, Fault> {
 }
 
 /// Returns the values of an option, each of which must have the form `User:name`.
-pub fn principals(options: &Options, option: &str) -> Result<Vec<String>, Fault> {
+pub(crate) fn principals(options: &Options, option: &str) -> Result<Vec<String>, Fault> {
     let read = |text: &str| match text.trim() {
         text if text.contains(':') => Ok(text.to_owned()),
         text => {

@@ -13,7 +13,7 @@ const RETRIES_MS: i64 = 8_000;
 
 /// The reason why an attempt to reach the cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub(crate) enum Trouble {
     Unreachable(String),
     /// A server accepted the connection and closed it without a response.
     Refused,
@@ -24,7 +24,7 @@ pub enum Trouble {
 /// A tracker of how long a tool has been failing to reach the cluster. It decides when to warn the
 /// user and when to give up.
 #[derive(Clone, Debug)]
-pub struct Patience {
+pub(crate) struct Patience {
     connect: String,
     failing_since: Option<Instant>,
     has_warned: bool,
@@ -37,7 +37,7 @@ impl Trouble {
     /// Classifies a tool's failed request: the server was either unreachable or refused it. `reach`
     /// says how far the connection got, since a disconnect counts as a refusal only after the
     /// server accepted the connection.
-    pub fn of(failure: &Failure, reach: Reach) -> Self {
+    pub(crate) fn of(failure: &Failure, reach: Reach) -> Self {
         match failure {
             Failure::TimedOut => Self::Unreachable("no answer".to_owned()),
             Failure::Disconnected(reason) if reach != Reach::Accepted => {
@@ -50,7 +50,7 @@ impl Trouble {
     /// Returns the more informative of two failures to reach the cluster. A missing leader outranks
     /// all other failures, and a refused connection outranks an unreachable server. Otherwise
     /// returns `self`.
-    pub fn or(self, other: &Self) -> Self {
+    pub(crate) fn or(self, other: &Self) -> Self {
         match (&self, other) {
             (_, Self::NoLeader) | (Self::Unreachable(_), Self::Refused) => other.clone(),
             _ => self,
@@ -86,7 +86,7 @@ impl Trouble {
 impl Patience {
     /// Creates a tracker of failed attempts to reach the cluster. `connect` is the address that its
     /// messages name.
-    pub fn new(connect: &str) -> Self {
+    pub(crate) fn new(connect: &str) -> Self {
         Self {
             connect: connect.to_owned(),
             failing_since: None,
@@ -99,7 +99,7 @@ impl Patience {
     /// Records a failed attempt, begun at `since`, to reach the cluster. The tool warns once after
     /// `QUIET_MS` of failures, and gives up after `RETRIES_MS`. If the server closed the connection
     /// without responding, the tool gives up after only `QUIET_MS`.
-    pub fn failed(&mut self, since: Instant, now: Instant, trouble: &Trouble) {
+    pub(crate) fn failed(&mut self, since: Instant, now: Instant, trouble: &Trouble) {
         let failing_ms = now.ms_since(*self.failing_since.get_or_insert(since));
         if failing_ms < QUIET_MS {
             return;
@@ -113,13 +113,13 @@ impl Patience {
     }
 
     /// Records a successful request, which resets the time for which requests have been failing.
-    pub fn succeeded(&mut self) {
+    pub(crate) fn succeeded(&mut self) {
         self.failing_since = None;
     }
 
     /// Takes the pending warning, for standard error, that the tool is still waiting for a server.
     /// It is given only once.
-    pub fn take_warning(&mut self) -> Option<String> {
+    pub(crate) fn take_warning(&mut self) -> Option<String> {
         self.warning.take()
     }
 }

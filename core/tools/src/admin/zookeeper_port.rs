@@ -21,7 +21,7 @@ const KAFKA_PORT: u16 = 9092;
 /// A tool's connection for sending Kafka requests to a `--zookeeper` address. It probes the listed
 /// servers until one accepts them.
 #[derive(Clone, Debug)]
-pub struct ZooKeeperPort {
+pub(crate) struct ZooKeeperPort {
     pub network: Network,
     /// The brokers in the server's Metadata response.
     pub cluster: Cluster,
@@ -48,7 +48,7 @@ enum DiscoveryStage {
 /// The reason why a tool found no ZooKeeper server at its `--zookeeper` addresses: a Kafka broker
 /// answered instead, or the attempt failed.
 #[derive(Clone, Debug)]
-pub enum Missed {
+pub(crate) enum Missed {
     /// A broker responded, so the tool continues as with `--bootstrap-server`.
     Broker,
     /// The search failed and will be retried.
@@ -59,7 +59,7 @@ impl ZooKeeperPort {
     /// Creates the client for a tool run with `--zookeeper`, which sends its Kafka requests to a
     /// server listed in `connect`. With `waits_for_broker`, it keeps trying until the metadata
     /// lists a broker.
-    pub fn new(connect: &str, waits_for_broker: bool) -> Self {
+    pub(crate) fn new(connect: &str, waits_for_broker: bool) -> Self {
         Self {
             network: Network::new(TOOLS_CLIENT_ID),
             cluster: Cluster::default(),
@@ -70,13 +70,13 @@ impl ZooKeeperPort {
     }
 
     /// Returns the ZooKeeper connection string that the tool was given.
-    pub fn connect(&self) -> &str {
+    pub(crate) fn connect(&self) -> &str {
         &self.connect
     }
 
     /// Returns the server from `--zookeeper` that has been found to accept Kafka requests, or
     /// `None` until one is found.
-    pub fn server(&self) -> Option<&Target> {
+    pub(crate) fn server(&self) -> Option<&Target> {
         if let DiscoveryStage::Found(target) = &self.stage {
             Some(target)
         } else {
@@ -86,7 +86,7 @@ impl ZooKeeperPort {
 
     /// Runs the network's timers, and probes the configured ZooKeeper addresses if an attempt is
     /// due.
-    pub fn tick(&mut self, now: Instant) {
+    pub(crate) fn tick(&mut self, now: Instant) {
         self.network.tick(now);
         if matches!(self.stage, DiscoveryStage::Due(at) if at <= now) {
             let (servers, fallback) = addresses(&self.connect);
@@ -96,12 +96,12 @@ impl ZooKeeperPort {
 
     /// Gives up on the current server, and schedules a new search for a reachable one among the
     /// `--zookeeper` addresses after a backoff.
-    pub fn search_again(&mut self, now: Instant) {
+    pub(crate) fn search_again(&mut self, now: Instant) {
         self.stage = DiscoveryStage::Due(now.plus_ms(BACKOFF_MS));
     }
 
     /// Returns when the next connection attempt or network timer is due, if any.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let due = if let DiscoveryStage::Due(at) = self.stage {
             Some(at)
         } else {
@@ -113,7 +113,7 @@ impl ZooKeeperPort {
     /// Advances the discovery of brokers from a ZooKeeper address, with the reply to a probe or
     /// Metadata request. Unrelated replies are ignored. After a failure, the discovery starts
     /// again.
-    pub fn answered(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
+    pub(crate) fn answered(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
         let outcome = match &self.stage {
             DiscoveryStage::Probing { .. } => self.handle_probe_reply(now, reply),
             DiscoveryStage::Listing(id, target) if *id == reply.id => {
@@ -229,7 +229,7 @@ impl ZooKeeperPort {
 /// Parses a `zookeeper.connect` string into its servers, and the brokers to try if no ZooKeeper
 /// runs there. The brokers are guesses: port 9092 on each host that is listed with ZooKeeper's
 /// default port.
-pub fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
+pub(crate) fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
     let target = |(host, port): (&str, u16)| Target {
         host: host.into(),
         port,

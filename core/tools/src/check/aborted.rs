@@ -2,8 +2,8 @@
 
 use ottla_base::tree::BTreeMap;
 use ottla_log::AbortedTxn;
-use ottla_log::record::{Batch, EndTxnMarker};
 use ottla_log::txn_index::TXN_INDEX_ENTRY_SIZE;
+use ottla_record::{Batch, EndTxnMarker};
 
 use super::report::FileLocation;
 use super::segment::ScanState;
@@ -157,7 +157,7 @@ impl AbortedTransactions {
 /// Decodes the commit or abort marker in a control batch's first record.
 fn marker_of(batch: &Batch) -> Option<EndTxnMarker> {
     let record = batch
-        .records(&ottla_log::record::Compressors::default())
+        .records(&ottla_record::Compressors::default())
         .ok()?
         .next()?
         .ok()?;

@@ -1,9 +1,9 @@
 //! Checks a segment's offset index and time index against its batches, in one pass.
 
 use ottla_log::offset_index::OFFSET_INDEX_ENTRY_SIZE;
-use ottla_log::record::BatchHeader;
 use ottla_log::time_index::TIME_INDEX_ENTRY_SIZE;
 use ottla_log::{offset_index, time_index};
+use ottla_record::BatchHeader;
 
 use super::report::FileLocation;
 use super::{CheckContext, LogStore};

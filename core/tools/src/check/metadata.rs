@@ -4,7 +4,6 @@
 use ottla_base::tree::BTreeMap;
 use ottla_log::file_names::PARTITION_METADATA;
 use ottla_log::partition_metadata;
-use ottla_log::record::{Batch, Compressors};
 use ottla_node::metadata::{MetadataImage, MetadataState};
 use ottla_node::quorum::checkpoint::{Checkpoint, SnapshotId};
 use ottla_node::quorum::control::Control;
@@ -13,6 +12,7 @@ use ottla_node::quorum::join;
 use ottla_node::quorum::quorum_state::{self, QuorumState};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::MetadataRecord;
+use ottla_record::{Batch, Compressors};
 
 use super::log_dir::LogDir;
 use super::partition::Extent;

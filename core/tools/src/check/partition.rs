@@ -8,9 +8,9 @@ use ottla_log::file_names::{
     offset_of, with_offset,
 };
 use ottla_log::producer_snapshot;
-use ottla_log::record::Batch;
 use ottla_node::quorum::{METADATA_DIR, checkpoint::SnapshotId, quorum_state};
 use ottla_node::zookeeper;
+use ottla_record::Batch;
 
 use super::report::{FileLocation, Report};
 use super::segment::{ScanState, Segments};

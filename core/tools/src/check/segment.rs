@@ -7,8 +7,8 @@ use ottla_log::file_names::{
     INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, with_offset,
 };
 use ottla_log::log_file::LogFile;
-use ottla_log::record::{Batch, BatchHeader};
 use ottla_log::{LeaderEpochs, LogError};
+use ottla_record::{Batch, BatchHeader};
 
 use super::aborted::AbortedTransactions;
 use super::indexes::{OffsetEntries, TimeEntries};
@@ -282,7 +282,7 @@ fn describe_gap(next_offset: i64, found: i64) -> String {
 }
 
 /// Returns the first fault in a batch's records, if any.
-fn records_fault(batch: &Batch, compressors: &ottla_log::record::Compressors) -> Option<String> {
+fn records_fault(batch: &Batch, compressors: &ottla_record::Compressors) -> Option<String> {
     let header = batch.header();
     let records = match batch.records(compressors) {
         Ok(records) => records,

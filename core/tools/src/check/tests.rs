@@ -8,9 +8,6 @@ use std::sync::Arc;
 use ottla_base::ids::ConnectionId;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
-use ottla_log::crc::{CrcAlgorithm, checksum};
-use ottla_log::record::{Batch, BatchBuilder, BatchOptions, EndTxnMarker};
 use ottla_log::{
     AppendBatch, AppendOrigin, Log, LogConfig, MemoryStore, OpenLog, partition_metadata,
 };
@@ -19,7 +16,10 @@ use ottla_node::controller::{self, ControllerEvent, ControllerRequest};
 use ottla_node::coordinator::Token;
 use ottla_node::machine::{Cx, Effect, Effects, SyncOutcome};
 use ottla_node::request::RequestContext;
+use ottla_node::trace::Traces;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_record::crc::{CrcAlgorithm, checksum};
+use ottla_record::{Batch, BatchBuilder, BatchOptions, EndTxnMarker};
 
 use super::*;
 
@@ -273,7 +273,7 @@ fn batches(store: &mut MemoryStore, base_offset: i64) -> Vec<usize> {
     let bytes = store.read(&segment(base_offset, ".log")).unwrap();
     let mut positions = Vec::new();
     let mut at = 0;
-    for batch in ottla_log::record::batches(&bytes.into()) {
+    for batch in ottla_record::batches(&bytes.into()) {
         positions.push(at);
         at += batch.unwrap().header().size_in_bytes();
     }
@@ -594,7 +594,7 @@ fn every_planted_fault_is_named() {
                     store,
                     &format!("{METADATA}/00000000000000000000.log"),
                     |bytes| {
-                        let written = ottla_log::record::batches(&bytes.clone().into())
+                        let written = ottla_record::batches(&bytes.clone().into())
                             .last()
                             .unwrap()
                             .unwrap();

@@ -2,7 +2,7 @@
 
 mod options;
 mod quotas;
-pub mod resources;
+pub(crate) mod resources;
 
 use std::collections::VecDeque;
 
@@ -57,7 +57,7 @@ enum Step {
 }
 
 /// Parses the arguments of `kafka-configs` and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,

@@ -1,14 +1,16 @@
 //! The command line of `kafka-configs`.
 
-use ottla_node::config::{Property, parse_properties, text as encoding};
 use ottla_protocol::Str;
+use ottla_text::encoding;
+use ottla_text::properties::Property;
+use ottla_text::properties::parse_properties;
 
 use crate::failure::Refusal;
 use crate::options::{Manual, OptionSpec, Options, ZOOKEEPER, flag, value};
 use crate::subcommands::CLUSTER;
 use crate::{Environment, Exit};
 
-pub const MANUAL: Manual = Manual {
+pub(crate) const MANUAL: Manual = Manual {
     about: "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group",
     specs: &SPECS,
 };
@@ -64,14 +66,14 @@ static SPECS: [OptionSpec; 25] = [
 ];
 
 /// The entity types, spelled as in Kafka's tool.
-pub const TOPICS: &str = "topics";
-pub const CLIENTS: &str = "clients";
-pub const USERS: &str = "users";
-pub const BROKERS: &str = "brokers";
-pub const IPS: &str = "ips";
-pub const CLIENT_METRICS: &str = "client-metrics";
-pub const GROUPS: &str = "groups";
-pub const BROKER_LOGGERS: &str = "broker-loggers";
+pub(crate) const TOPICS: &str = "topics";
+pub(crate) const CLIENTS: &str = "clients";
+pub(crate) const USERS: &str = "users";
+pub(crate) const BROKERS: &str = "brokers";
+pub(crate) const IPS: &str = "ips";
+pub(crate) const CLIENT_METRICS: &str = "client-metrics";
+pub(crate) const GROUPS: &str = "groups";
+pub(crate) const BROKER_LOGGERS: &str = "broker-loggers";
 const TYPES: [&str; 8] = [
     BROKER_LOGGERS,
     TOPICS,
@@ -104,7 +106,7 @@ const DEFAULTS: [(&str, &str); 4] = [
 
 /// The parsed command line of `kafka-configs`.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     /// The keys to set and unset; `None` for `--describe`.
     pub alter: Option<Changes>,
     pub all: bool,
@@ -120,14 +122,17 @@ pub struct Command {
 
 /// The settings that `--alter` sets and unsets.
 #[derive(Clone, Debug, Default)]
-pub struct Changes {
+pub(crate) struct Changes {
     pub set: Vec<(Str, Str)>,
     pub unset: Vec<Str>,
 }
 
 impl Command {
     /// Parses and validates the command-line arguments of `kafka-configs`.
-    pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Self, Options), Exit> {
+    pub(crate) fn parse(
+        arguments: &[String],
+        environment: &Environment,
+    ) -> Result<(Self, Options), Exit> {
         let options = MANUAL.read(arguments, |message| Exit::error(&message))?;
         let describe = options.has("describe");
         let alter = options.has("alter");
@@ -169,7 +174,7 @@ impl Command {
 /// Builds the error output and exit code of a failed `kafka-configs` command. If the error has a
 /// Java exception class, the output first quotes the command's arguments, `line`, as Kafka's tool
 /// does.
-pub fn complaint(line: &str, refusal: Refusal) -> Exit {
+pub(crate) fn complaint(line: &str, refusal: Refusal) -> Exit {
     let refusal = refusal.executed();
     let stderr = match refusal.class.as_str() {
         "" => format!("{}\n", refusal.message),
@@ -380,7 +385,7 @@ fn changes(options: &Options, environment: &Environment) -> Result<Changes, Refu
             parse_properties(text).map_err(|error| Refusal::terse(format!("{path}: {error}")))?;
 
         for Property { key, value, line } in &properties {
-            if encoding::has_stand_ins(value) {
+            if encoding::is_garbled(value) {
                 let sentence = format!(
                     "{path}:{line}: the value of {key} is not UTF-8: save the file as UTF-8"
                 );

@@ -66,14 +66,14 @@ fn mechanism(name: &str) -> Option<(&'static str, &'static str, i8, i32)> {
 
 /// The kind of setting that `kafka-configs --alter` changes: client quotas or SCRAM credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subject {
+pub(crate) enum Subject {
     Limits,
     Credentials,
 }
 
 /// Decides whether a `kafka-configs --alter` command changes quotas or SCRAM credentials. Fails if
 /// it mixes both, or if a key does not apply to the given user, client or IP entity.
-pub fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal> {
+pub(crate) fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal> {
     let set: Vec<&str> = changes.set.iter().map(|(key, _)| &**key).collect();
     let unset: Vec<&str> = changes.unset.iter().map(|key| &**key).collect();
     let other = |keys: &[&'static str], with_scram: bool| {
@@ -138,7 +138,7 @@ pub fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal>
 
 /// Splits a user's configuration changes into the sets that the controller accepts only in separate
 /// requests: all quotas first, then each SCRAM mechanism. Empty sets are left out.
-pub fn one_by_one(changes: &Changes) -> Vec<Changes> {
+pub(crate) fn one_by_one(changes: &Changes) -> Vec<Changes> {
     let part = |wanted: Option<&str>| {
         let is_wanted = |key: &Str| mechanism(key).map(|(name, ..)| name) == wanted;
         Changes {
@@ -185,7 +185,7 @@ fn entity_type(kind: &str) -> (&'static str, &'static str) {
 
 /// Sends a DescribeClientQuotas request, with strict matching, for the users, clients or other
 /// entities named on the command line.
-pub fn ask_limits(now: Instant, admin: &mut Admin, command: &Command) {
+pub(crate) fn ask_limits(now: Instant, admin: &mut Admin, command: &Command) {
     let component = |(at, kind): (usize, &&str)| {
         let name = command.names.get(at);
         ComponentData {
@@ -210,7 +210,7 @@ pub fn ask_limits(now: Instant, admin: &mut Admin, command: &Command) {
 type Limits = Vec<(Vec<(Str, Option<Str>)>, Vec<(Str, f64)>)>;
 
 /// Decodes a DescribeClientQuotas response into the quota values of each entity.
-pub fn limits(reply: &Reply) -> Result<Limits, Refusal> {
+pub(crate) fn limits(reply: &Reply) -> Result<Limits, Refusal> {
     let answer: DescribeClientQuotasResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
@@ -238,7 +238,7 @@ pub fn limits(reply: &Reply) -> Result<Limits, Refusal> {
 }
 
 /// Formats client quotas for `kafka-configs --describe`, with a line for each entity.
-pub fn limits_shown(limits: &Limits) -> String {
+pub(crate) fn limits_shown(limits: &Limits) -> String {
     let mut text = String::new();
     for (entity, values) in limits {
         let parts = [USERS, CLIENTS, IPS]
@@ -284,7 +284,7 @@ fn java_double(value: f64) -> String {
 
 /// Checks that every quota to be deleted, named in `unset`, is among the current `limits`. The
 /// error lists the missing keys.
-pub fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
+pub(crate) fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
     let known = limits.first().map_or(&[][..], |(_, values)| values);
     let missing = unset
         .iter()
@@ -302,7 +302,7 @@ pub fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
 
 /// Parses the requested quota changes into keys and numeric values. A quota to be removed has the
 /// value `None`.
-pub fn numbers(changes: &Changes) -> Result<Vec<(Str, Option<f64>)>, Refusal> {
+pub(crate) fn numbers(changes: &Changes) -> Result<Vec<(Str, Option<f64>)>, Refusal> {
     let number = |(key, value): &(Str, Str)| {
         let parsed = value.trim().parse().map_err(|_| {
             Refusal::terse(format!(
@@ -318,7 +318,7 @@ pub fn numbers(changes: &Changes) -> Result<Vec<(Str, Option<f64>)>, Refusal> {
 
 /// Sends AlterClientQuotas for the entity that `command` names. A quota whose value is `None` is
 /// removed.
-pub fn ask_alter_limits(
+pub(crate) fn ask_alter_limits(
     now: Instant,
     admin: &mut Admin,
     command: &Command,
@@ -351,7 +351,7 @@ pub fn ask_alter_limits(
 
 /// Checks an AlterClientQuotas response. Returns `true` on success, or `false` if it says
 /// `NOT_CONTROLLER` and the request must be retried. Fails on any other error.
-pub fn limits_altered(reply: &Reply) -> Result<bool, Refusal> {
+pub(crate) fn limits_altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: AlterClientQuotasResponse = reply.decode()?;
     for entry in &answer.entries {
         match ErrorCode::of(entry.error_code) {
@@ -364,7 +364,7 @@ pub fn limits_altered(reply: &Reply) -> Result<bool, Refusal> {
 }
 
 /// Sends DescribeUserScramCredentials for these users, or for all users if the list is empty.
-pub fn ask_credentials(now: Instant, admin: &mut Admin, users: &[Str]) {
+pub(crate) fn ask_credentials(now: Instant, admin: &mut Admin, users: &[Str]) {
     let users = users
         .iter()
         .map(|name| UserName { name: name.clone() })
@@ -378,7 +378,7 @@ pub fn ask_credentials(now: Instant, admin: &mut Admin, users: &[Str]) {
 }
 
 /// Formats a DescribeUserScramCredentials response, with a line for each user that has credentials.
-pub fn credentials_shown(reply: &Reply) -> Result<String, Refusal> {
+pub(crate) fn credentials_shown(reply: &Reply) -> Result<String, Refusal> {
     let answer: DescribeUserScramCredentialsResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
@@ -416,7 +416,7 @@ pub fn credentials_shown(reply: &Reply) -> Result<String, Refusal> {
 
 /// The SCRAM credentials to delete or set for one user. Passwords are held only in salted form.
 #[derive(Clone, Debug)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     deletions: Vec<ScramCredentialDeletion>,
     upsertions: Vec<ScramCredentialUpsertion>,
 }
@@ -424,7 +424,7 @@ pub struct Credentials {
 impl Credentials {
     /// Builds a user's SCRAM credential deletions and upsertions from settings such as
     /// `[iterations=8192,password=secret]`. `rng` supplies the salts.
-    pub fn of(user: &Str, changes: &Changes, rng: &mut Rng) -> Result<Self, Refusal> {
+    pub(crate) fn of(user: &Str, changes: &Changes, rng: &mut Rng) -> Result<Self, Refusal> {
         let deletions = changes.unset.iter().filter_map(|name| mechanism(name));
         let deletions = deletions.map(|(.., mechanism, _)| ScramCredentialDeletion {
             name: user.clone(),
@@ -464,7 +464,7 @@ impl Credentials {
     }
 
     /// Sends AlterUserScramCredentials.
-    pub fn ask(&self, now: Instant, admin: &mut Admin) {
+    pub(crate) fn ask(&self, now: Instant, admin: &mut Admin) {
         let Self {
             deletions,
             upsertions,
@@ -482,7 +482,7 @@ impl Credentials {
 }
 
 /// Checks an AlterUserScramCredentials response. Returns `false` if the request must be retried.
-pub fn credentials_altered(reply: &Reply) -> Result<bool, Refusal> {
+pub(crate) fn credentials_altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: AlterUserScramCredentialsResponse = reply.decode()?;
     for result in &answer.results {
         match ErrorCode::of(result.error_code) {

@@ -18,18 +18,18 @@ use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
 
 /// The codes of the resource types.
-pub const TOPIC: i8 = 2;
-pub const BROKER: i8 = 4;
-pub const BROKER_LOGGER: i8 = 8;
-pub const CLIENT_METRICS: i8 = 16;
-pub const GROUP: i8 = 32;
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+pub(crate) const BROKER_LOGGER: i8 = 8;
+pub(crate) const CLIENT_METRICS: i8 = 16;
+pub(crate) const GROUP: i8 = 32;
 
 /// The operation codes of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// The names of the config sources, indexed by their code in DescribeConfigs.
-pub const SOURCES: [&str; 9] = [
+pub(crate) const SOURCES: [&str; 9] = [
     "UNKNOWN",
     "DYNAMIC_TOPIC_CONFIG",
     "DYNAMIC_BROKER_CONFIG",
@@ -43,7 +43,7 @@ pub const SOURCES: [&str; 9] = [
 
 /// One setting of a resource.
 #[derive(Clone, Debug)]
-pub struct Setting {
+pub(crate) struct Setting {
     pub name: Str,
     pub value: Option<Str>,
     pub source: i8,
@@ -61,7 +61,7 @@ fn destination_for(admin: &Admin, kind: i8, name: &str) -> Destination {
 }
 
 /// Sends DescribeConfigs for a resource.
-pub fn ask_describe(now: Instant, admin: &mut Admin, kind: i8, name: &str) {
+pub(crate) fn ask_describe(now: Instant, admin: &mut Admin, kind: i8, name: &str) {
     let resource = DescribeConfigsResource {
         resource_type: kind,
         resource_name: name.into(),
@@ -76,7 +76,7 @@ pub fn ask_describe(now: Instant, admin: &mut Admin, kind: i8, name: &str) {
 }
 
 /// Decodes a DescribeConfigs response into settings, sorted by name.
-pub fn described(reply: &Reply) -> Result<Vec<Setting>, Refusal> {
+pub(crate) fn described(reply: &Reply) -> Result<Vec<Setting>, Refusal> {
     let answer: DescribeConfigsResponse = reply.decode()?;
     let mut settings = Vec::new();
     for resource in &answer.results {
@@ -108,7 +108,7 @@ pub fn described(reply: &Reply) -> Result<Vec<Setting>, Refusal> {
 
 /// Sends IncrementalAlterConfigs for the resource `name`, whose resource type code is `kind`. A
 /// setting without a value is deleted.
-pub fn ask_alter(
+pub(crate) fn ask_alter(
     now: Instant,
     admin: &mut Admin,
     kind: i8,
@@ -134,7 +134,7 @@ pub fn ask_alter(
 
 /// Checks an IncrementalAlterConfigs response. Returns `true` on success and `false` if the request
 /// must be retried. Fails on any other error.
-pub fn altered(reply: &Reply) -> Result<bool, Refusal> {
+pub(crate) fn altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: IncrementalAlterConfigsResponse = reply.decode()?;
     for resource in &answer.responses {
         match ErrorCode::of(resource.error_code) {
@@ -147,7 +147,7 @@ pub fn altered(reply: &Reply) -> Result<bool, Refusal> {
 }
 
 /// Sends ListConfigResources for a resource type (KIP-1142).
-pub fn ask_resources(now: Instant, admin: &mut Admin, kind: i8) {
+pub(crate) fn ask_resources(now: Instant, admin: &mut Admin, kind: i8) {
     // Version 0 can list only client metrics.
     let lowest = if kind == CLIENT_METRICS { 0 } else { 1 };
     let resource_types = vec![kind];
@@ -160,7 +160,7 @@ pub fn ask_resources(now: Instant, admin: &mut Admin, kind: i8) {
 }
 
 /// Decodes a ListConfigResources response into resource names.
-pub fn resources(reply: &Reply) -> Result<Vec<Str>, Refusal> {
+pub(crate) fn resources(reply: &Reply) -> Result<Vec<Str>, Refusal> {
     let answer: ListConfigResourcesResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}

@@ -1,7 +1,7 @@
 //! Kafka's deserializers, as far as their results can be printed in a line.
 
 use bytes::Bytes;
-use ottla_node::config::java_decimal;
+use ottla_text::java_decimal;
 
 use crate::client_config::Properties;
 
@@ -9,7 +9,7 @@ const PACKAGE: &str = "org.apache.kafka.common.serialization.";
 
 /// One of Kafka's deserializer classes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Deserializer {
+pub(crate) enum Deserializer {
     /// The bytes as they are.
     #[default]
     Raw,
@@ -29,14 +29,14 @@ pub enum Deserializer {
 
 /// The character encoding that `deserializer.encoding` selects: UTF-8 or Latin-1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     Utf8,
     Latin1,
 }
 
 impl Deserializer {
     /// Returns the deserializer that the property `key` names.
-    pub fn new(properties: &Properties, key: &str) -> Result<Self, String> {
+    pub(crate) fn new(properties: &Properties, key: &str) -> Result<Self, String> {
         let Some(class) = properties.get(key).map(str::trim) else {
             return Ok(Self::Raw);
         };
@@ -66,7 +66,7 @@ impl Deserializer {
 
     /// Deserializes bytes to text. Returns `None` if they are to be printed raw. Errors have
     /// Kafka's wording.
-    pub fn read(self, bytes: &Bytes) -> Result<Option<String>, String> {
+    pub(crate) fn read(self, bytes: &Bytes) -> Result<Option<String>, String> {
         let shown = match self {
             Self::Raw => return Ok(None),
             Self::Text(Encoding::Utf8) => String::from_utf8_lossy(bytes).into_owned(),

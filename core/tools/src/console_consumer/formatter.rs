@@ -1,14 +1,14 @@
 //! How records are printed: Kafka's `DefaultMessageFormatter` and its siblings.
 
 use bytes::Bytes;
-use ottla_base::json::Json;
 use ottla_client::ConsumerRecord;
-use ottla_node::config::text;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::deserializer::Deserializer;
 use super::records;
 use crate::client_config::Properties;
-use crate::json_output::{self, null, object, string, word};
+use crate::json_output;
 
 /// The class name prefixes of Kafka's formatters, in current and older releases.
 const PACKAGES: [&str; 6] = [
@@ -28,7 +28,7 @@ const OF_COORDINATORS: [&str; 4] = [
 ];
 
 /// Formats a record of an internal topic. Returns `None` for a record type that it does not show.
-pub type Show = fn(&ConsumerRecord) -> Result<Option<String>, String>;
+pub(crate) type Show = fn(&ConsumerRecord) -> Result<Option<String>, String>;
 
 /// Returns the name of one of Kafka's formatters without its package, or `None` for other classes.
 fn kafka_formatter_name(class: &str) -> Option<&str> {
@@ -50,15 +50,13 @@ fn kafka_formatter_name(class: &str) -> Option<&str> {
 /// The console consumer's record formatter: which fields it prints, with which separators and
 /// deserialisers.
 #[derive(Clone, Debug, Default)]
-pub struct Formatter {
+pub(crate) struct Formatter {
     /// Prints each record whole, as a line of JSON.
     pub is_json: bool,
     /// Print nothing.
     silent: bool,
     /// The formatter for coordinators' records. If it is set, the fields below are ignored.
     show: Option<Show>,
-    /// Whether standard output accepts bytes that are not UTF-8.
-    takes_bytes: bool,
     timestamp: bool,
     partition: bool,
     offset: bool,
@@ -78,12 +76,7 @@ pub struct Formatter {
 
 impl Formatter {
     /// Creates the formatter for a Kafka class name, with the properties of `--formatter-property`.
-    /// `takes_bytes` says whether standard output accepts bytes that are not UTF-8.
-    pub fn new(
-        class: Option<&str>,
-        properties: &Properties,
-        takes_bytes: bool,
-    ) -> Result<Self, String> {
+    pub(crate) fn new(class: Option<&str>, properties: &Properties) -> Result<Self, String> {
         let class = class.unwrap_or("DefaultMessageFormatter");
         let Some(name) = kafka_formatter_name(class) else {
             return Err(format!(
@@ -108,7 +101,6 @@ impl Formatter {
             is_json: false,
             silent: name == "NoOpMessageFormatter",
             show: records::show(name),
-            takes_bytes,
             timestamp: is_set("print.timestamp", false),
             partition: is_set("print.partition", false),
             offset: is_set("print.offset", false),
@@ -129,26 +121,26 @@ impl Formatter {
 
     /// Appends a record's fields with their separators, and the line separator. Errors have Kafka's
     /// wording.
-    pub fn write(&self, record: &ConsumerRecord, out: &mut String) -> Result<(), String> {
+    pub(crate) fn write(&self, record: &ConsumerRecord, out: &mut Vec<u8>) -> Result<(), String> {
         self.write_delivery(record, None, out)
     }
 
     /// Appends a record like [`Self::write`], with its delivery count in a share group.
-    pub fn write_delivery(
+    pub(crate) fn write_delivery(
         &self,
         record: &ConsumerRecord,
         count: Option<i16>,
-        out: &mut String,
+        out: &mut Vec<u8>,
     ) -> Result<(), String> {
         if self.silent {
             return Ok(());
         }
         if self.is_json {
-            *out += &format!("{}\n", self.to_json(record)?);
+            out.extend(self.to_json(record)?.into_bytes());
             return Ok(());
         }
         if let Some(show) = self.show {
-            out.push_str(&show(record)?.unwrap_or_default());
+            out.extend(show(record)?.unwrap_or_default().into_bytes());
             return Ok(());
         }
 
@@ -185,87 +177,90 @@ impl Formatter {
             });
         }
 
+        let mut parts = Vec::from_iter(parts.into_iter().map(Bytes::from));
         if self.headers {
-            parts.push(self.headers(record)?);
+            parts.push(self.headers(record)?.into());
         }
         if self.key {
-            parts.push(self.deserialize_to_text(&self.key_deserializer, record.key.as_ref())?);
+            parts.push(self.deserialize(&self.key_deserializer, record.key.as_ref())?);
         }
         if self.value {
-            parts.push(self.deserialize_to_text(&self.value_deserializer, record.value.as_ref())?);
+            parts.push(self.deserialize(&self.value_deserializer, record.value.as_ref())?);
         }
-        if !parts.is_empty() {
-            out.push_str(&parts.join(&self.key_separator));
-            out.push_str(&self.line_separator);
+
+        for (index, part) in parts.iter().enumerate() {
+            let is_last = index + 1 == parts.len();
+            let end = if is_last {
+                &self.line_separator
+            } else {
+                &self.key_separator
+            };
+            out.extend_from_slice(part);
+            out.extend_from_slice(end.as_bytes());
         }
         Ok(())
     }
 
-    /// Converts a record to a JSON object with its topic, partition, offset, timestamp, key, value
-    /// and headers. Fails if a deserialiser does.
-    fn to_json(&self, record: &ConsumerRecord) -> Result<Json, String> {
+    /// Formats a record as a line of JSON. Fails if a deserialiser does.
+    fn to_json(&self, record: &ConsumerRecord) -> Result<String, String> {
+        #[derive(Serialize)]
+        struct Line<'a> {
+            topic: &'a str,
+            partition: i32,
+            offset: i64,
+            timestamp: i64,
+            key: Value,
+            value: Value,
+            headers: Vec<Value>,
+        }
+
         let field = |deserializer: &Deserializer, bytes: &Option<Bytes>| match bytes {
             Some(bytes) => deserializer
                 .read(bytes)
-                .map(|text| text.map_or_else(|| json_output::bytes(bytes), Json::Text)),
-            None => Ok(null()),
+                .map(|text| text.map_or_else(|| json_output::bytes(bytes), Value::String)),
+            None => Ok(Value::Null),
         };
         let headers = record.headers.iter().map(|(key, value)| {
-            Ok(object([
-                ("key", json_output::bytes(key)),
-                ("value", field(&self.headers_deserializer, value)?),
-            ]))
+            let value = field(&self.headers_deserializer, value)?;
+            Ok(serde_json::json!({"key": json_output::bytes(key), "value": value}))
         });
-        Ok(object([
-            ("topic", string(&record.topic)),
-            ("partition", word(record.partition)),
-            ("offset", word(record.offset)),
-            ("timestamp", word(record.timestamp)),
-            ("key", field(&self.key_deserializer, &record.key)?),
-            ("value", field(&self.value_deserializer, &record.value)?),
-            (
-                "headers",
-                Json::List(headers.collect::<Result<_, String>>()?),
-            ),
-        ]))
+        Ok(json_output::line(&Line {
+            topic: &record.topic,
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: field(&self.key_deserializer, &record.key)?,
+            value: field(&self.value_deserializer, &record.value)?,
+            headers: headers.collect::<Result<_, String>>()?,
+        }))
     }
 
     /// Formats a record's headers as `key:value` pairs, or as `NO_HEADERS`.
-    fn headers(&self, record: &ConsumerRecord) -> Result<String, String> {
+    fn headers(&self, record: &ConsumerRecord) -> Result<Vec<u8>, String> {
         if record.headers.is_empty() {
-            return Ok("NO_HEADERS".to_owned());
+            return Ok(b"NO_HEADERS".to_vec());
         }
         let header = |(key, value): &(Bytes, Option<Bytes>)| {
-            let value = self.deserialize_to_text(&self.headers_deserializer, value.as_ref())?;
-            Ok(format!("{}:{value}", self.bytes_to_text(key)))
+            let value = self.deserialize(&self.headers_deserializer, value.as_ref())?;
+            Ok([&key[..], b":", &value].concat())
         };
-        let headers: Result<Vec<String>, String> = record.headers.iter().map(header).collect();
-        Ok(headers?.join(&self.headers_separator))
+        let headers: Result<Vec<_>, String> = record.headers.iter().map(header).collect();
+        Ok(headers?.join(self.headers_separator.as_bytes()))
     }
 
-    /// Deserialises a key, value or header value into the text to print, using the null literal if
-    /// it is absent.
-    fn deserialize_to_text(
+    /// Deserialises a key, value or header value into the bytes to print. One that is absent gives
+    /// the null literal.
+    fn deserialize(
         &self,
         deserializer: &Deserializer,
         bytes: Option<&Bytes>,
-    ) -> Result<String, String> {
+    ) -> Result<Bytes, String> {
         let Some(bytes) = bytes else {
-            return Ok(self.null_literal.clone());
+            return Ok(self.null_literal.clone().into());
         };
         Ok(deserializer
             .read(bytes)?
-            .unwrap_or_else(|| self.bytes_to_text(bytes)))
-    }
-
-    /// Converts a record's bytes to text for printing. If the tool's output accepts binary data,
-    /// invalid UTF-8 is encoded so that the output can restore it. Otherwise it is replaced.
-    fn bytes_to_text(&self, bytes: &[u8]) -> String {
-        if self.takes_bytes {
-            text::of_bytes(bytes)
-        } else {
-            String::from_utf8_lossy(bytes).into_owned()
-        }
+            .map_or_else(|| bytes.clone(), Bytes::from))
     }
 }
 
@@ -278,16 +273,16 @@ mod tests {
         for (key, value) in properties {
             given.set(key, Some(value));
         }
-        Formatter::new(class, &given, true)
+        Formatter::new(class, &given)
     }
 
-    fn printed(properties: &[(&str, &str)], record: &ConsumerRecord) -> String {
-        let mut out = String::new();
+    fn printed(properties: &[(&str, &str)], record: &ConsumerRecord) -> Bytes {
+        let mut out = Vec::new();
         formatter(None, properties)
             .unwrap()
             .write(record, &mut out)
             .unwrap();
-        out
+        out.into()
     }
 
     fn record() -> ConsumerRecord {
@@ -363,7 +358,7 @@ mod tests {
         };
         let said = printed(&[("print.key", "true"), ("print.headers", "true")], &record);
         let expected = [header, b":", header, b"\t", key, b"\t", value, b"\n"].concat();
-        assert_eq!(&*text::bytes(&said), expected);
+        assert_eq!(said, expected);
     }
 
     #[test]

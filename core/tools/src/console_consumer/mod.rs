@@ -4,9 +4,10 @@ mod deserializer;
 mod formatter;
 mod options;
 mod records;
-pub mod share;
+pub(crate) mod share;
 mod work;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::{ConsumerEvent, ConsumerRecord, GroupProtocol, LinkEffect};
@@ -169,8 +170,11 @@ impl ConsoleConsumer {
                     .rewrite
                     .as_ref()
                     .map_or(Ok(()), |rewrite| rewrite.0(&mut record));
-                let written = rewritten
-                    .and_then(|()| self.command.formatter.write(&record, &mut cx.output.stdout));
+                let written = rewritten.and_then(|()| {
+                    self.command
+                        .formatter
+                        .write(&record, &mut cx.output.records)
+                });
 
                 if let Err(error) = written {
                     if self.command.skip_message_on_error {
@@ -214,7 +218,7 @@ impl ConsoleConsumer {
     }
 
     /// Returns the next offset of each partition that the tool reads.
-    pub fn positions(&self) -> Vec<((Str, i32), i64)> {
+    pub fn positions(&self) -> Vec<(TopicPartition, i64)> {
         self.reader.positions()
     }
 
@@ -238,12 +242,12 @@ impl ConsoleConsumer {
                 "ERROR Unknown error when running consumer: {}",
                 refusal(*error, None)
             )),
-            ConsumerEvent::NoOffset((topic, partition)) => Some(format!(
+            ConsumerEvent::NoOffset(TopicPartition { topic, partition }) => Some(format!(
                 "ERROR Unknown error when running consumer: \
                  org.apache.kafka.clients.consumer.NoOffsetForPartitionException: {topic}-{partition}"
             )),
             ConsumerEvent::Corrupt(..) if self.command.skip_message_on_error => None,
-            ConsumerEvent::Corrupt((topic, partition), reason) => Some(format!(
+            ConsumerEvent::Corrupt(TopicPartition { topic, partition }, reason) => Some(format!(
                 "ERROR Error processing message: {topic}-{partition}: {reason}"
             )),
         }

@@ -13,7 +13,7 @@ use crate::{Environment, Exit, addresses};
 
 /// The parsed command line of `kafka-console-consumer`.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     pub config: ConsumerConfig,
     pub protocol: GroupProtocol,
     pub source: Source,
@@ -105,7 +105,7 @@ const ABOUT: &str =
 
 impl Command {
     /// Parses and validates the arguments.
-    pub fn parse(
+    pub(crate) fn parse(
         arguments: &[String],
         environment: &Environment,
         rng: &mut Rng,
@@ -268,11 +268,7 @@ pub(super) fn formatter(
     json_output::check(options, true)?;
     options.exclude("output", &["formatter"])?;
 
-    let mut formatter = Formatter::new(
-        options.value("formatter"),
-        &properties,
-        environment.takes_bytes,
-    )?;
+    let mut formatter = Formatter::new(options.value("formatter"), &properties)?;
     formatter.is_json = json_output::is_wanted(options);
     Ok((formatter, properties))
 }

@@ -12,7 +12,7 @@ type DecodedRecord = (i16, String, Option<(i16, String)>);
 
 /// Looks up the equivalent of Kafka's formatter class `name` for an internal topic, such as
 /// `OffsetsMessageFormatter`. The name has no package. Returns `None` for an unknown class.
-pub fn show(name: &str) -> Option<Show> {
+pub(crate) fn show(name: &str) -> Option<Show> {
     Some(match name {
         "OffsetsMessageFormatter" => |record| {
             format_record(record, decode_group_record, |number| {

@@ -78,7 +78,7 @@ static SPECS: &[OptionSpec] = &[
 
 /// The state machine of `kafka-console-share-consumer`.
 #[derive(Clone, Debug)]
-pub struct ConsoleShareConsumer {
+pub(crate) struct ConsoleShareConsumer {
     consumer: ShareConsumer,
     formatter: Formatter,
     /// The acknowledgement for each printed record.
@@ -94,7 +94,7 @@ pub struct ConsoleShareConsumer {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -187,7 +187,7 @@ impl ConsoleShareConsumer {
             let word = match self.formatter.write_delivery(
                 &shared.record,
                 Some(shared.delivery_count),
-                &mut cx.output.stdout,
+                &mut cx.output.records,
             ) {
                 Err(error) if self.rejects_on_error => {
                     cx.output.stderr.push_str(&format!(

@@ -7,7 +7,7 @@ use ottla_client::{Consumer, ConsumerRecord};
 /// The console consumer's simulation of slow processing, which spends a fixed time on each record,
 /// one record after another.
 #[derive(Clone, Debug)]
-pub struct Work {
+pub(crate) struct Work {
     record_ms: i64,
     commits_first: bool,
     /// The time at which the current record is finished.
@@ -20,7 +20,7 @@ impl Work {
     /// Makes the console consumer simulate `record_ms` of processing for each record. By default it
     /// prints, waits and then commits (at least once). With `commits_first` it commits, waits and
     /// then prints (at most once).
-    pub fn new(record_ms: i64, commits_first: bool) -> Self {
+    pub(crate) fn new(record_ms: i64, commits_first: bool) -> Self {
         Self {
             record_ms,
             commits_first,
@@ -31,7 +31,11 @@ impl Work {
 
     /// Returns the next record to print, if one is due, pacing the consumer as if each record took
     /// time to process. Commits each offset before or after that time, as configured.
-    pub fn go_on(&mut self, consumer: &mut Consumer, now: Instant) -> Option<ConsumerRecord> {
+    pub(crate) fn go_on(
+        &mut self,
+        consumer: &mut Consumer,
+        now: Instant,
+    ) -> Option<ConsumerRecord> {
         if self.until.is_some_and(|until| until > now) {
             return None;
         }
@@ -54,7 +58,7 @@ impl Work {
     }
 
     /// Returns when the simulated processing of the current record ends, if one is being processed.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.until
     }
 }

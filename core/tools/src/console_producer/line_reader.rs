@@ -1,15 +1,15 @@
 //! Parses a line into a record, as Kafka's `LineMessageReader` does.
 
+use bstr::ByteSlice as _;
 use bytes::Bytes;
 use ottla_client::ProducerRecord;
-use ottla_node::config::text;
 use ottla_protocol::Str;
 
 use crate::client_config::Properties;
 
 /// Splits lines into headers, key and value.
 #[derive(Clone, Debug)]
-pub struct LineReader {
+pub(crate) struct LineReader {
     topic: Str,
     /// The separator between key and value, if `parse.key` is set.
     key_separator: Option<String>,
@@ -33,7 +33,7 @@ struct HeaderSeparators {
 
 impl LineReader {
     /// Creates a reader with the properties of `--reader-property`.
-    pub fn new(topic: &str, properties: &Properties) -> Result<Self, String> {
+    pub(crate) fn new(topic: &str, properties: &Properties) -> Result<Self, String> {
         let given = |key: &str, default: &str| properties.get(key).unwrap_or(default).to_owned();
         let is_set = |key: &str| {
             properties
@@ -84,9 +84,9 @@ impl LineReader {
     }
 
     /// Parses the next line into a record.
-    pub fn read(&mut self, line: &str) -> Result<ProducerRecord, String> {
+    pub(crate) fn read(&mut self, line: impl AsRef<[u8]>) -> Result<ProducerRecord, String> {
         self.line_number += 1;
-        let mut rest = line;
+        let mut rest = line.as_ref();
         let mut headers = Vec::new();
         if let Some(separators) = &self.headers {
             let (head, after) = self.split(rest, &separators.delimiter, "headers delimiter")?;
@@ -118,16 +118,17 @@ impl LineReader {
     /// instead.
     fn split<'l>(
         &self,
-        text: &'l str,
+        text: &'l [u8],
         separator: &str,
         what: &str,
-    ) -> Result<(Option<&'l str>, &'l str), String> {
-        match text.split_once(separator) {
+    ) -> Result<(Option<&'l [u8]>, &'l [u8]), String> {
+        match text.split_once_str(separator) {
             Some((before, after)) => Ok((Some(before), after)),
             None if self.ignore_error => Ok((None, text)),
             None => Err(format!(
-                "No {what} found on line number {}: '{text}'",
-                self.line_number
+                "No {what} found on line number {}: '{}'",
+                self.line_number,
+                text.as_bstr()
             )),
         }
     }
@@ -135,43 +136,47 @@ impl LineReader {
     /// Parses the headers part of a line into keys and values.
     fn headers(
         &self,
-        text: &str,
+        text: &[u8],
         separators: &HeaderSeparators,
     ) -> Result<Vec<(Bytes, Option<Bytes>)>, String> {
         let mut headers = Vec::new();
-        for pair in text.split(separators.separator.as_str()) {
-            let (key, value) = match pair.split_once(separators.key_separator.as_str()) {
+        for pair in text.split_str(&separators.separator) {
+            let (key, value) = match pair.split_once_str(&separators.key_separator) {
                 Some((key, value)) => (key, self.bytes(value)),
                 None if self.ignore_error => (pair, None),
                 None => {
                     let line = self.line_number;
+                    let pair = pair.as_bstr();
                     return Err(format!(
                         "No header key separator found in pair '{pair}' on line number {line}"
                     ));
                 }
             };
             if self.is_null(key) {
+                let key = key.as_bstr();
                 return Err(format!(
                     "Header keys should not be equal to the null marker '{key}'"
                 ));
             }
-            headers.push((Bytes::copy_from_slice(&text::bytes(key)), value));
+            headers.push((Bytes::copy_from_slice(key), value));
         }
         Ok(headers)
     }
 
     /// Tells whether the text equals the configured `null.marker`.
-    fn is_null(&self, text: &str) -> bool {
-        self.null_marker.as_deref() == Some(text)
+    fn is_null(&self, text: &[u8]) -> bool {
+        self.null_marker
+            .as_ref()
+            .is_some_and(|marker| marker.as_bytes() == text)
     }
 
     /// Converts a part of a line to bytes, or to `None` if it is the null marker.
-    fn bytes(&self, part: &str) -> Option<Bytes> {
-        (!self.is_null(part)).then(|| Bytes::copy_from_slice(&text::bytes(part)))
+    fn bytes(&self, part: &[u8]) -> Option<Bytes> {
+        (!self.is_null(part)).then(|| Bytes::copy_from_slice(part))
     }
 
     /// Returns the number of the last line read, counted from 1.
-    pub fn line_number(&self) -> u64 {
+    pub(crate) fn line_number(&self) -> u64 {
         self.line_number
     }
 }
@@ -192,7 +197,7 @@ mod tests {
     fn bytes_stay_bytes() {
         let mut reader = reader(&[("parse.key", "true"), ("parse.headers", "true")]);
         let record = reader
-            .read(&text::of_bytes(b"h\xb0:\xff\t\xc7\xd1\t\x00\xfe\x80 end"))
+            .read(b"h\xb0:\xff\t\xc7\xd1\t\x00\xfe\x80 end")
             .unwrap();
         assert_eq!(
             record.headers,

@@ -5,7 +5,6 @@ mod line_reader;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::{Delivery, LinkEffect, Producer, ProducerRecord};
-use ottla_node::config::text;
 
 use self::line_reader::LineReader;
 use super::client_config::Properties;
@@ -220,7 +219,7 @@ impl ConsoleProducer {
 
     /// Parses an input line into the record to produce. If a hook for rewriting records is
     /// installed, the record then passes through it.
-    fn parse_line(&mut self, line: &str) -> Result<ProducerRecord, String> {
+    fn parse_line(&mut self, line: &[u8]) -> Result<ProducerRecord, String> {
         let mut record = self.reader.read(line)?;
         let rewritten = self
             .rewrite
@@ -242,7 +241,8 @@ impl ConsoleProducer {
             ToolEvent::Line(line) if self.ending.is_none() => match self.parse_line(&line) {
                 Ok(record) => {
                     self.producer.send(cx.now, record);
-                    if text::has_stand_ins(&line) && !std::mem::replace(&mut self.has_warned, true)
+                    if str::from_utf8(&line).is_err()
+                        && !std::mem::replace(&mut self.has_warned, true)
                     {
                         let number = self.reader.line_number();
                         cx.output.stderr.push_str(&format!(

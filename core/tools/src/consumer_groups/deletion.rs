@@ -1,5 +1,6 @@
 //! `kafka-consumer-groups --delete-offsets`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_base::tree::IntoTree as _;
@@ -15,12 +16,12 @@ use super::scope::Scope;
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::{TopicPartition, ask_metadata};
+use crate::partitions::ask_metadata;
 use crate::table::{Column, columns};
 
 /// The state of deleting one group's offsets.
 #[derive(Clone, Debug)]
-pub struct Deletion {
+pub(crate) struct Deletion {
     group: Str,
     coordinator: Target,
     whole: Vec<Str>,
@@ -31,7 +32,7 @@ pub struct Deletion {
 
 impl Deletion {
     /// Starts deleting the offsets in `scope` at the group's coordinator.
-    pub fn new(group: Str, coordinator: Target, scope: &Scope) -> Self {
+    pub(crate) fn new(group: Str, coordinator: Target, scope: &Scope) -> Self {
         let (whole, parts) = match scope {
             Scope::Topics { whole, parts } => (whole.clone(), parts.as_slice()),
             _ => (Vec::new(), &[][..]),
@@ -51,16 +52,19 @@ impl Deletion {
 
     /// Sends the next request of `--delete-offsets`. Metadata comes first if a topic was named
     /// without partitions, and then OffsetDelete.
-    pub fn ask(&self, now: Instant, admin: &mut Admin) {
+    pub(crate) fn ask(&self, now: Instant, admin: &mut Admin) {
         if !self.topics_are_known {
             return ask_metadata(now, admin, Some(&mut self.whole.iter().cloned()));
         }
 
         let mut topics: BTreeMap<&Str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for (topic, partition_index) in self
+        for TopicPartition {
+            topic,
+            partition: partition_index,
+        } in self
             .partitions
             .keys()
-            .filter(|(_, partition)| *partition >= 0)
+            .filter(|TopicPartition { partition, .. }| *partition >= 0)
         {
             let partition = OffsetDeleteRequestPartition {
                 partition_index: *partition_index,
@@ -87,7 +91,7 @@ impl Deletion {
 
     /// Advances `--delete-offsets` with the reply to its latest request. The command first sends
     /// Metadata, to list the topics' partitions, and then OffsetDelete, whose result is printed.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         cx: &mut ToolCx<'_>,
         replies: &[Reply],
@@ -104,13 +108,21 @@ impl Deletion {
                 match ErrorCode::of(topic.error_code) {
                     ErrorCode::None => {
                         let all = topic.partitions.iter();
-                        let all = all.map(|partition| (name.clone(), partition.partition_index));
+                        let all = all.map(|partition| {
+                            TopicPartition::new(name.clone(), partition.partition_index)
+                        });
                         self.partitions
                             .extend(all.map(|place| (place, ErrorCode::None)));
                     }
                     ErrorCode::LeaderNotAvailable => return Ok(NextAction::Again),
                     error => {
-                        self.partitions.insert((name, -1), error);
+                        self.partitions.insert(
+                            TopicPartition {
+                                topic: name,
+                                partition: -1,
+                            },
+                            error,
+                        );
                     }
                 }
             }
@@ -131,8 +143,13 @@ impl Deletion {
         for topic in &answer.topics {
             for partition in &topic.partitions {
                 let error = ErrorCode::of(partition.error_code);
-                self.partitions
-                    .insert((topic.name.detached(), partition.partition_index), error);
+                self.partitions.insert(
+                    TopicPartition {
+                        topic: topic.name.detached(),
+                        partition: partition.partition_index,
+                    },
+                    error,
+                );
                 if overall == ErrorCode::None {
                     overall = error;
                 }
@@ -143,7 +160,7 @@ impl Deletion {
             let asked = self
                 .partitions
                 .iter_mut()
-                .filter(|((_, partition), _)| *partition >= 0);
+                .filter(|(TopicPartition { partition, .. }, _)| *partition >= 0);
             asked.for_each(|(_, error)| *error = overall);
         }
         self.print(&mut cx.output.stdout, overall);
@@ -177,7 +194,7 @@ impl Deletion {
         });
 
         let mut rows: Vec<Vec<String>> = Vec::new();
-        for ((topic, partition), error) in &self.partitions {
+        for (TopicPartition { topic, partition }, error) in &self.partitions {
             let status = match error {
                 ErrorCode::None => "Successful".to_owned(),
                 error => format!("Error: {}", refusal(*error, None)),

@@ -1,5 +1,6 @@
 //! `kafka-consumer-groups --describe`, for one group.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ use super::scope::{Command, View};
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::{ByLeader, LATEST, TopicPartition, ask_metadata, ask_offsets, offsets};
+use crate::partitions::{ByLeader, LATEST, ask_metadata, ask_offsets, offsets};
 use crate::table::{Column, columns, or_dash};
 
 /// The additional columns of `--members --verbose`.
@@ -26,7 +27,7 @@ const VERBOSE_HEAD: [&str; 4] = [
 
 /// The state of describing one group, with the data collected so far.
 #[derive(Clone, Debug)]
-pub struct Description {
+pub(crate) struct Description {
     group: Str,
     coordinator: Target,
     coordinator_id: i32,
@@ -56,7 +57,7 @@ struct Committed {
 
 impl Description {
     /// Starts describing a group at its coordinator.
-    pub fn new(group: Str, coordinator: Target, coordinator_id: i32) -> Self {
+    pub(crate) fn new(group: Str, coordinator: Target, coordinator_id: i32) -> Self {
         Self {
             group,
             coordinator,
@@ -71,7 +72,7 @@ impl Description {
 
     /// Sends the requests for the next data needed to describe the group: its members, its
     /// committed offsets, the partition leaders or the log end offsets.
-    pub fn ask(&self, now: Instant, admin: &mut Admin) {
+    pub(crate) fn ask(&self, now: Instant, admin: &mut Admin) {
         let coordinator = Destination::Coordinator(self.coordinator.clone());
         match &self.stage {
             Stage::Group => group::ask(now, admin, &coordinator, &self.group),
@@ -84,8 +85,10 @@ impl Description {
                 admin.ask(now, &coordinator, (2, 7), request);
             }
             Stage::Leaders => {
-                let mut topics: BTreeSet<Str> =
-                    self.partitions().map(|(topic, _)| topic.clone()).into_set();
+                let mut topics: BTreeSet<Str> = self
+                    .partitions()
+                    .map(|TopicPartition { topic, .. }| topic.clone())
+                    .into_set();
                 ask_metadata(
                     now,
                     admin,
@@ -108,7 +111,7 @@ impl Description {
 
     /// Handles the responses to one stage of describing a consumer group: its members, committed
     /// offsets, partition leaders or log end offsets. Prints the group once enough is known.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         cx: &mut ToolCx<'_>,
         command: &Command,
@@ -176,7 +179,10 @@ impl Description {
                     leader_epoch: partition.committed_leader_epoch,
                 };
                 self.committed.insert(
-                    (topic.name.detached(), partition.partition_index),
+                    TopicPartition {
+                        topic: topic.name.detached(),
+                        partition: partition.partition_index,
+                    },
                     committed,
                 );
             }
@@ -196,7 +202,7 @@ impl Description {
                 .iter()
                 .filter(|partition| partition.leader_id >= 0)
             {
-                let key = (name.detached(), partition.partition_index);
+                let key = TopicPartition::new(name.detached(), partition.partition_index);
                 if wanted.contains(&key) {
                     self.leaders
                         .entry(partition.leader_id)
@@ -245,8 +251,8 @@ impl Description {
                 .filter(|epoch| *epoch >= 0);
             let mut cells = vec![
                 self.group.to_string(),
-                place.0.to_string(),
-                place.1.to_string(),
+                place.topic.to_string(),
+                place.partition.to_string(),
             ];
             if verbose {
                 cells.push(or_dash(epoch));
@@ -416,9 +422,9 @@ impl Description {
 }
 
 /// Formats partitions as `topic:0,1;other:2`.
-pub fn assignment(partitions: &[TopicPartition]) -> String {
+pub(crate) fn assignment(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
+    for TopicPartition { topic, partition } in partitions {
         topics.entry(topic).or_default().insert(*partition);
     }
 

@@ -1,5 +1,6 @@
 //! A group of consumers, of either protocol, as its coordinator describes it.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Reply, assigned_partitions};
 use ottla_protocol::messages::{
@@ -11,12 +12,11 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::TopicPartition;
 
 /// A consumer group's state, assignor and members, as its coordinator describes them. A classic
 /// group has no epochs and no target assignments.
 #[derive(Clone, Debug, Default)]
-pub struct Group {
+pub(crate) struct Group {
     pub state: Str,
     pub assignor: Str,
     pub epoch: Option<i32>,
@@ -26,7 +26,7 @@ pub struct Group {
 
 /// A member of a described consumer group, with its current and target assignment.
 #[derive(Clone, Debug, Default)]
-pub struct Member {
+pub(crate) struct Member {
     pub id: Str,
     pub instance_id: Option<Str>,
     pub client_id: Str,
@@ -40,7 +40,7 @@ pub struct Member {
 
 /// The outcome of describing a consumer group: found, missing, or to be retried because the
 /// coordinator cannot answer yet.
-pub enum Found {
+pub(crate) enum Found {
     Group(Group),
     /// There is no such group, or it is a share or streams group.
     Missing(Refusal),
@@ -50,7 +50,7 @@ pub enum Found {
 
 /// Asks the coordinator to describe `group`. Sends both ConsumerGroupDescribe and DescribeGroups,
 /// since the group's protocol is not known.
-pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &Str) {
+pub(crate) fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &Str) {
     let ids = || vec![group.clone()];
     admin.ask(
         now,
@@ -75,7 +75,7 @@ pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &S
 /// Extracts the description of group `id` from `replies`, trying the ConsumerGroupDescribe response
 /// first and then DescribeGroups. The result may instead say that the group is missing, or to retry
 /// later.
-pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
+pub(crate) fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     let [as_consumer, as_classic] = replies else {
         return Ok(Found::Later);
     };
@@ -127,7 +127,7 @@ fn from_consumer_group(group: consumer::DescribedGroup) -> Group {
                 topic
                     .partitions
                     .iter()
-                    .map(|index| (topic.topic_name.clone(), *index))
+                    .map(|index| TopicPartition::new(topic.topic_name.clone(), *index))
             })
             .collect()
     };

@@ -75,7 +75,7 @@ pub(super) enum NextAction {
 }
 
 /// Parses the arguments of `kafka-consumer-groups` and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, options) = Command::parse(arguments, environment)?;
     let mut groups = command.groups.clone();
     if command.action == Action::DeleteOffsets {
@@ -88,6 +88,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
         Step::Coordinator
     };
     let greeting = Output {
+        records: Vec::new(),
         stdout: String::new(),
         stderr: command.warning.to_owned(),
     };

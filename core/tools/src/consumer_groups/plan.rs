@@ -1,20 +1,20 @@
 //! Offsets as `--export` writes them and `--from-file` reads them: CSV with or without the group.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Str;
 
 use crate::failure::Refusal;
-use crate::partitions::TopicPartition;
 
 /// Offsets by partition.
-pub type Offsets = BTreeMap<TopicPartition, i64>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Kafka's CSV writer quotes every field that is longer than this.
 const UNQUOTED_MAX: usize = 24;
 
 /// Parses the CSV of `--from-file` into each group's offsets. Lines are
 /// `group,topic,partition,offset`, or may be `topic,partition,offset` if `group` is given.
-pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, Refusal> {
+pub(crate) fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, Refusal> {
     let lines: Vec<Vec<String>> = text
         .lines()
         .filter(|line| !line.is_empty())
@@ -54,7 +54,13 @@ fn parse_offset_row(fields: &[String]) -> Option<(TopicPartition, i64)> {
         return None;
     }
     let topic = fields.first()?;
-    Some(((Str::from(topic.as_str()), partition), number(2)?))
+    Some((
+        TopicPartition {
+            topic: Str::from(topic.as_str()),
+            partition,
+        },
+        number(2)?,
+    ))
 }
 
 /// Splits a CSV line at the commas outside quotes, and drops the quotes.
@@ -76,28 +82,32 @@ fn fields(line: &str) -> Vec<String> {
 }
 
 /// Returns the groups' planned new offsets as the rows of a table, with the header first.
-pub fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
+pub(crate) fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
     let mut rows = vec![
         ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]
             .map(str::to_owned)
             .to_vec(),
     ];
     for (group, offsets) in plan {
-        rows.extend(offsets.iter().map(|((topic, partition), offset)| {
-            vec![
-                group.to_string(),
-                topic.to_string(),
-                partition.to_string(),
-                offset.to_string(),
-            ]
-        }));
+        rows.extend(
+            offsets
+                .iter()
+                .map(|(TopicPartition { topic, partition }, offset)| {
+                    vec![
+                        group.to_string(),
+                        topic.to_string(),
+                        partition.to_string(),
+                        offset.to_string(),
+                    ]
+                }),
+        );
     }
     rows
 }
 
 /// Formats the groups' planned offsets as the CSV of `--export`, with a line for each partition.
 /// With `with_groups`, each line starts with the group id.
-pub fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
+pub(crate) fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
     let word = |word: &str| {
         let is_plain = word.len() <= UNQUOTED_MAX && word.chars().all(|letter| letter >= '-');
         if is_plain {
@@ -109,7 +119,7 @@ pub fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
     let mut text = String::new();
 
     for (group, offsets) in plan {
-        for ((topic, partition), offset) in offsets {
+        for (TopicPartition { topic, partition }, offset) in offsets {
             let group = if with_groups {
                 format!("{},", word(group))
             } else {
@@ -127,7 +137,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read() {
-        let place = |topic: &str, partition| (Str::from(topic), partition);
+        let place = |topic: &str, partition| TopicPartition::new(Str::from(topic), partition);
         let offsets = |topic: &str| Offsets::from([(place(topic, 0), 7), (place(topic, 1), 0)]);
         let long = "a-topic-whose-name-is-rather-long";
         let plan = BTreeMap::from([

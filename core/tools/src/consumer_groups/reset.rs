@@ -1,5 +1,6 @@
 //! `kafka-consumer-groups --reset-offsets`, for one group.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -20,12 +21,12 @@ use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
 use crate::partitions::{
-    ByLeader, EARLIEST, LATEST, TopicPartition, ask_metadata, ask_offsets, by_leader, offsets,
+    ByLeader, EARLIEST, LATEST, ask_metadata, ask_offsets, by_leader, offsets,
 };
 
 /// The state of resetting one group's offsets, with the data collected so far.
 #[derive(Clone, Debug)]
-pub struct Reset {
+pub(crate) struct Reset {
     group: Str,
     coordinator: Target,
     stage: Stage,
@@ -54,7 +55,7 @@ enum Stage {
 impl Reset {
     /// Creates the state for resetting the committed offsets of `group`, whose coordinator is at
     /// the address `coordinator`.
-    pub fn new(group: Str, coordinator: Target) -> Self {
+    pub(crate) fn new(group: Str, coordinator: Target) -> Self {
         Self {
             group,
             coordinator,
@@ -71,7 +72,7 @@ impl Reset {
     /// Sets the partitions whose offsets are reset, in addition to any whole topics on the command
     /// line. The reset then skips looking up the group, so checking that it is inactive is up to
     /// the caller.
-    pub fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
+    pub(crate) fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
         Self {
             partitions,
             stage: Stage::Topics,
@@ -81,7 +82,7 @@ impl Reset {
 
     /// Sends the requests that the offset reset needs next: for the group's state, its committed
     /// offsets, topic metadata or log offsets, or to commit the new offsets.
-    pub fn ask(&self, now: Instant, admin: &mut Admin, command: &Command) {
+    pub(crate) fn ask(&self, now: Instant, admin: &mut Admin, command: &Command) {
         let coordinator = Destination::Coordinator(self.coordinator.clone());
         let group_id = self.group.clone();
         match self.stage {
@@ -98,7 +99,7 @@ impl Reset {
                 let mut topics: BTreeSet<Str> = self
                     .partitions
                     .iter()
-                    .map(|(topic, _)| topic.clone())
+                    .map(|TopicPartition { topic, .. }| topic.clone())
                     .into_set();
                 if let Scope::Topics { whole, .. } = &command.scope {
                     topics.extend(whole.iter().cloned());
@@ -108,7 +109,14 @@ impl Reset {
             Stage::Offsets(timestamp) => ask_offsets(now, admin, &self.leaders, timestamp),
             Stage::Commit => {
                 let mut topics: BTreeMap<&Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-                for ((topic, partition_index), offset) in &self.planned {
+                for (
+                    TopicPartition {
+                        topic,
+                        partition: partition_index,
+                    },
+                    offset,
+                ) in &self.planned
+                {
                     let partition = OffsetCommitRequestPartition {
                         partition_index: *partition_index,
                         committed_offset: *offset,
@@ -138,7 +146,7 @@ impl Reset {
 
     /// Handles the responses to an offset reset's latest requests, such as OffsetFetch or
     /// ListOffsets, and returns what the tool does next.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         cx: &mut ToolCx<'_>,
         command: &Command,
@@ -165,7 +173,7 @@ impl Reset {
                     let committed = partitions.filter(|partition| partition.committed_offset >= 0);
                     self.committed.extend(committed.map(|partition| {
                         (
-                            (topic.name.detached(), partition.partition_index),
+                            TopicPartition::new(topic.name.detached(), partition.partition_index),
                             partition.committed_offset,
                         )
                     }));
@@ -291,12 +299,15 @@ impl Reset {
                 let all = topic
                     .partitions
                     .iter()
-                    .map(|partition| (name.clone(), partition.partition_index));
+                    .map(|partition| TopicPartition::new(name.clone(), partition.partition_index));
                 self.partitions.extend(all);
             }
         }
 
-        let exists = |(topic, index): &TopicPartition| {
+        let exists = |TopicPartition {
+                          topic,
+                          partition: index,
+                      }: &TopicPartition| {
             let of_topic = answer
                 .topics
                 .iter()
@@ -312,7 +323,7 @@ impl Reset {
             .partitions
             .iter()
             .filter(|place| !exists(place))
-            .map(|(topic, partition)| format!("{topic}-{partition}"))
+            .map(|TopicPartition { topic, partition }| format!("{topic}-{partition}"))
             .collect();
 
         if !missing.is_empty() {
@@ -320,8 +331,12 @@ impl Reset {
             return Err(Refusal::new("UnknownTopicOrPartitionException", sentence));
         }
 
-        let is_wanted =
-            |topic: &Str, partition| self.partitions.contains(&(topic.clone(), partition));
+        let is_wanted = |topic: &Str, partition| {
+            self.partitions.contains(&TopicPartition {
+                topic: topic.clone(),
+                partition,
+            })
+        };
         let Some(leaders) = by_leader(answer, is_wanted) else {
             return Ok(NextAction::Again);
         };
@@ -405,7 +420,7 @@ impl Reset {
     fn plan(&mut self, cx: &mut ToolCx<'_>, command: &Command) -> Result<(), Refusal> {
         let mut planned = Offsets::new();
         for place in &self.partitions {
-            let (topic, partition) = place;
+            let TopicPartition { topic, partition } = place;
             let requested = match &command.scenario {
                 Some(Scenario::Earliest) => self.listed_offset(EARLIEST, place),
                 Some(Scenario::Latest) | None => self.listed_offset(LATEST, place),
@@ -458,7 +473,7 @@ impl Reset {
         };
         cx.output.stderr.push_str(&format!(
             "WARN New offset ({requested}) is {than} offset for topic partition {}-{}. Value will be set to {kept}\n",
-            place.0, place.1
+            place.topic, place.partition
         ));
         kept
     }

@@ -3,11 +3,16 @@
 use super::scope::{ACTIONS, Action, SCENARIOS};
 use crate::options::Options;
 
-pub const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
+pub(crate) const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
 
 /// Fails if the option `name` was given although `is_wrong` says that it is not allowed here.
 /// `rest` completes the error message, which begins `Option [name]`.
-pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Result<(), String> {
+pub(crate) fn refuse(
+    options: &Options,
+    name: &str,
+    is_wrong: bool,
+    rest: &str,
+) -> Result<(), String> {
     if options.has(name) && is_wrong {
         Err(format!("Option [{name}] {rest}"))
     } else {
@@ -17,7 +22,7 @@ pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Resu
 
 /// Rejects missing or conflicting options of `kafka-consumer-groups`, chiefly for `--describe` and
 /// `--reset-offsets`.
-pub fn check(options: &Options) -> Result<(), String> {
+pub(crate) fn check(options: &Options) -> Result<(), String> {
     let has = |name: &str| options.has(name);
     let refuse = |name, is_wrong, rest| refuse(options, name, is_wrong, rest);
     let is_available = |name| has("describe") || name == "state" && has("list");
@@ -69,7 +74,7 @@ pub fn check(options: &Options) -> Result<(), String> {
 
 /// Returns the `kafka-consumer-groups` action that the options select, such as `--list` or
 /// `--describe`. Returns `None` unless exactly one is given.
-pub fn action(options: &Options) -> Option<Action> {
+pub(crate) fn action(options: &Options) -> Option<Action> {
     let name = options.only(&ACTIONS.map(|(name, _)| name))?;
     ACTIONS
         .into_iter()
@@ -78,7 +83,7 @@ pub fn action(options: &Options) -> Option<Action> {
 
 /// Parses the comma-separated group states of `--state`, ignoring case, and returns them as spelled
 /// in `valid`. Returns `None` if the option is absent.
-pub fn states(options: &Options, valid: &[&str]) -> Result<Option<Vec<String>>, String> {
+pub(crate) fn states(options: &Options, valid: &[&str]) -> Result<Option<Vec<String>>, String> {
     let Some(list) = options.value("state") else {
         return Ok(None);
     };

@@ -1,5 +1,6 @@
 //! The command line of `kafka-consumer-groups`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_pattern::Re2Pattern;
 use ottla_protocol::Str;
@@ -8,12 +9,11 @@ use super::plan::{self, Offsets};
 use super::time::{datetime, duration};
 use crate::failure::Refusal;
 use crate::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, flag, value};
-use crate::partitions::TopicPartition;
 use crate::{Environment, Exit};
 
 /// The action that the command line selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     List,
     Describe,
     Delete,
@@ -23,7 +23,7 @@ pub enum Action {
 
 /// The table that `kafka-consumer-groups --describe` prints: offsets, members or state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum View {
+pub(crate) enum View {
     Offsets,
     Members,
     State,
@@ -31,7 +31,7 @@ pub enum View {
 
 /// The topics and partitions to which `--reset-offsets` or `--delete-offsets` applies.
 #[derive(Clone, Debug)]
-pub enum Scope {
+pub(crate) enum Scope {
     None,
     /// All partitions for which the group has committed offsets.
     AllTopics,
@@ -45,7 +45,7 @@ pub enum Scope {
 /// The rule by which `--reset-offsets` chooses the new offsets, such as `--to-earliest` or
 /// `--shift-by`. A parse error in its time or duration is not reported until the rule is applied.
 #[derive(Clone, Debug)]
-pub enum Scenario {
+pub(crate) enum Scenario {
     Offset(i64),
     Earliest,
     Latest,
@@ -60,7 +60,7 @@ pub enum Scenario {
 
 /// The parsed command line of `kafka-consumer-groups`.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     pub action: Action,
     pub groups: Vec<Str>,
     pub all_groups: bool,
@@ -176,7 +176,7 @@ static SPECS: [OptionSpec; 28] = [
 /// An option of older releases, which is accepted and ignored.
 const OLD_OPTION: &str = "--new-consumer";
 
-pub const ACTIONS: [(&str, Action); 5] = [
+pub(crate) const ACTIONS: [(&str, Action); 5] = [
     ("list", Action::List),
     ("describe", Action::Describe),
     ("delete", Action::Delete),
@@ -185,7 +185,7 @@ pub const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// The options that select the target of `--reset-offsets`.
-pub const SCENARIOS: [&str; 8] = [
+pub(crate) const SCENARIOS: [&str; 8] = [
     "to-offset",
     "to-datetime",
     "by-duration",
@@ -213,13 +213,16 @@ command will require either --dry-run or --execute to be specified. You should a
 you are scripting this command and want to keep the current default behavior without prompting.\n";
 
 /// Builds the exit for a usage error.
-pub fn usage(message: &str) -> Exit {
+pub(crate) fn usage(message: &str) -> Exit {
     MANUAL.usage(message)
 }
 
 impl Command {
     /// Parses and validates the command line of `kafka-consumer-groups`.
-    pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Self, Options), Exit> {
+    pub(crate) fn parse(
+        arguments: &[String],
+        environment: &Environment,
+    ) -> Result<(Self, Options), Exit> {
         let arguments: Vec<String> = arguments
             .iter()
             .filter(|argument| *argument != OLD_OPTION)
@@ -274,7 +277,7 @@ impl Command {
 
     /// Starts building a `kafka-consumer-groups` command from the options that need no validation,
     /// such as `--group` and `--verbose`. The caller adds the remaining options.
-    pub fn plain(action: Action, options: &Options) -> Self {
+    pub(crate) fn plain(action: Action, options: &Options) -> Self {
         let views = [("members", View::Members), ("state", View::State)];
         Self {
             action,
@@ -306,7 +309,7 @@ impl Command {
 
 /// Builds the output for a failed consumer group command. The exit code is 0 despite the failure,
 /// as in Kafka's tool.
-pub fn failed(refusal: &Refusal) -> Exit {
+pub(crate) fn failed(refusal: &Refusal) -> Exit {
     let stdout = format!(
         "\nError: Executing consumer group command failed due to {}\n",
         refusal.message
@@ -474,7 +477,7 @@ impl Scope {
     /// Parses which topics and partitions the command applies to. `all_topics` is the name of the
     /// flag that selects every topic. `topic` is the name of the option that takes `TOPIC` or
     /// `TOPIC:0,1`.
-    pub fn of(options: &Options, all_topics: &str, topic: &str) -> Result<Self, String> {
+    pub(crate) fn of(options: &Options, all_topics: &str, topic: &str) -> Result<Self, String> {
         if options.has(all_topics) {
             return Ok(Self::AllTopics);
         }
@@ -499,7 +502,7 @@ impl Scope {
                 let number = partition.parse().map_err(|_| {
                     format!("Invalid partition '{partition}' specified in topic arg '{word}''")
                 })?;
-                parts.push((Str::from(topic), number));
+                parts.push(TopicPartition::new(topic, number));
             }
         }
         Ok(Self::Topics { whole, parts })
@@ -509,7 +512,7 @@ impl Scope {
 impl Scenario {
     /// Parses the option that says where to reset offsets to, such as `--to-earliest` or
     /// `--shift-by`. Returns `None` unless exactly one such option is given.
-    pub fn of(
+    pub(crate) fn of(
         options: &Options,
         environment: &Environment,
         groups: &[Str],

@@ -9,7 +9,7 @@ use crate::table::{Column, columns};
 
 /// Formats the outcome of `--delete`: the groups that were deleted, and the error for each that was
 /// not. `kind` is the type of group, such as `consumer`.
-pub fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> String {
+pub(crate) fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> String {
     let names = deleted
         .iter()
         .map(|group| format!("'{group}'"))
@@ -35,7 +35,7 @@ pub fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> Strin
 }
 
 /// Formats the new offsets that `--reset-offsets` has planned for each group.
-pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
+pub(crate) fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
     if planned.is_empty() {
         return "\n".to_owned();
     }
@@ -51,7 +51,7 @@ pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
 /// Formats the output of `kafka-consumer-groups --list`. Each group is given as its id, type,
 /// protocol and state. Without `states`, only ids are printed. With `states`, a state column is
 /// added, and a non-empty list also filters the groups.
-pub fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
+pub(crate) fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
     let Some(states) = states else {
         return groups.iter().map(|[id, ..]| format!("{id}\n")).collect();
     };

@@ -1,12 +1,12 @@
 //! Parses the times and durations of `--reset-offsets`.
 
-use crate::failure::Refusal;
+use jiff::civil::{DateTime, date};
 
-const DAY_MS: i64 = 86_400_000;
+use crate::failure::Refusal;
 
 /// Parses a time such as `2026-01-31T23:59:59.999` into ms since the Unix epoch. It may end with a
 /// zone offset (`Z`, `+09`, `+09:00`), and is in UTC otherwise.
-pub fn datetime(text: &str) -> Result<i64, Refusal> {
+pub(crate) fn datetime(text: &str) -> Result<i64, Refusal> {
     let unparsed = |sentence: String| {
         Refusal::new(
             "RuntimeException",
@@ -31,7 +31,7 @@ pub fn datetime(text: &str) -> Result<i64, Refusal> {
 /// `None` if it is invalid.
 fn try_parse_datetime(text: &str) -> Option<i64> {
     let mut rest = text;
-    let mut number = |end: &str| -> Option<i64> {
+    let mut number = |end: &str| -> Option<i16> {
         let digits = rest
             .find(|letter: char| !letter.is_ascii_digit())
             .unwrap_or(rest.len());
@@ -40,38 +40,13 @@ fn try_parse_datetime(text: &str) -> Option<i64> {
         digits.parse().ok()
     };
     let year = number("-")?;
-    let month = number("-")?;
-    let day = number("T")?;
-    let hour = number(":")?;
-    let minute = number(":")?;
-    let second = number(".")?;
-    let ms = number("")?;
-    let is_leap = year % 4 == 0 && year % 100 != 0 || year % 400 == 0;
-    let days_of_month = match month {
-        2 => 28 + i64::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => return None,
-    };
+    let mut small = |end| i8::try_from(number(end)?).ok();
+    let [month, day, hour, minute, second] = ["-", "T", ":", ":", "."].map(&mut small);
+    let nanos = i32::from(number("")?).checked_mul(1_000_000)?;
 
-    let is_date = (1..=9999).contains(&year) && (1..=days_of_month).contains(&day);
-    if !is_date || hour > 23 || minute > 59 || second > 59 || ms > 999 {
-        return None;
-    }
-    let time = ((hour * 60 + minute) * 60 + second) * 1000 + ms;
-    Some(days_since_1970(year, month, day) * DAY_MS + time - zone_ms(rest)?)
-}
-
-/// Returns the number of days from 1970-01-01 to a Gregorian date. The calculation starts each year
-/// in March, so that a leap day comes last.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let of_years = 365 * year + year / 4 - year / 100 + year / 400;
-    of_years + (153 * month + 2) / 5 + day - 1 - 719_468
+    let time = DateTime::new(year, month?, day?, hour?, minute?, second?, nanos).ok()?;
+    let local_ms = time.duration_since(date(1970, 1, 1).into()).as_millis();
+    Some(i64::try_from(local_ms).ok()? - zone_ms(rest)?)
 }
 
 /// Parses a UTC offset, such as `Z`, `+09` or `+09:00`, into milliseconds. Minutes are read only
@@ -97,7 +72,7 @@ fn zone_ms(text: &str) -> Option<i64> {
 
 /// Parses an ISO 8601 duration such as `P1DT2H3M4.5S` into ms. Each part may be missing or
 /// negative.
-pub fn duration(text: &str) -> Result<i64, Refusal> {
+pub(crate) fn duration(text: &str) -> Result<i64, Refusal> {
     let unparsed = || {
         Refusal::new(
             "DateTimeParseException",

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use ottla_log::LogStore;
-use ottla_log::record::{Batch, BatchHeader, MAGIC_V0, Record, TimestampType, increment_sequence};
+use ottla_record::{Batch, BatchHeader, MAGIC_V0, Record, TimestampType, increment_sequence};
 
 use super::decoder::control_record;
 use super::entries::Entries;

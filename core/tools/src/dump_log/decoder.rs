@@ -1,7 +1,6 @@
 //! Decodes keys and values as text, or as records of internal topics.
 
 use bytes::Bytes;
-use ottla_log::record::{ControlRecordType, Record};
 use ottla_node::coordinator::transaction::TransactionState;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use ottla_protocol::records::raft::{
@@ -12,6 +11,7 @@ use ottla_protocol::records::{
     GroupKey, GroupValue, MetadataRecord, ShareKey, ShareValue, TransactionKey, TransactionValue,
 };
 use ottla_protocol::{DecodeError, DecodeErrorKind, Message, Struct, json};
+use ottla_record::{ControlRecordType, Record};
 
 use super::{Refusal, java_exception, remote};
 

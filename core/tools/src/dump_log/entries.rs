@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ottla_log::LogStore;
-use ottla_log::record::{Batch, BatchHeader, LOG_OVERHEAD};
+use ottla_record::{Batch, BatchHeader, LOG_OVERHEAD};
 
 use super::{Refusal, java_exception, storage_error};
 
@@ -104,11 +104,7 @@ impl<'a, F: Clone> Entries<'a, F> {
         let Some((position, size)) = self.next_bounds(store)? else {
             return Ok(None);
         };
-        let bytes = self.read(
-            store,
-            position,
-            size.min(ottla_log::record::BATCH_HEADER_SIZE),
-        )?;
+        let bytes = self.read(store, position, size.min(ottla_record::BATCH_HEADER_SIZE))?;
         Ok(Some((
             position,
             BatchHeader::read_stored(&bytes)

@@ -6,8 +6,8 @@
 
 use ottla_log::LogStore;
 use ottla_log::offset_index::OFFSET_INDEX_ENTRY_SIZE;
-use ottla_log::record::{Compressors, TimestampType};
 use ottla_log::time_index::TIME_INDEX_ENTRY_SIZE;
+use ottla_record::{Compressors, TimestampType};
 
 use super::entries::Entries;
 use super::{Dump, IndexView, Refusal, java_exception, storage_error};
@@ -276,7 +276,7 @@ impl<S: LogStore> Dump<'_, S> {
 
 /// Returns the largest timestamp of a batch's records.
 fn max_record_timestamp(
-    batch: &ottla_log::record::Batch,
+    batch: &ottla_record::Batch,
     compressors: &Compressors,
 ) -> Result<i64, Refusal> {
     if batch.header().timestamp_type() == TimestampType::LogAppendTime

@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use ottla_log::MemoryStore;
-use ottla_log::record::{BatchBuilder, BatchOptions};
+use ottla_record::{BatchBuilder, BatchOptions};
 
 use super::*;
 

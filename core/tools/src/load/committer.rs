@@ -6,7 +6,7 @@ use ottla_client::{DeliveryError, Producer};
 
 /// The timer that groups a load test's records into transactions of a fixed duration.
 #[derive(Clone, Debug)]
-pub struct Committer {
+pub(crate) struct Committer {
     duration_ms: i64,
     began: Instant,
 }
@@ -14,7 +14,7 @@ pub struct Committer {
 impl Committer {
     /// Creates the load generator's transaction handler, which commits each transaction after
     /// `duration_ms`.
-    pub fn new(duration_ms: i64) -> Self {
+    pub(crate) fn new(duration_ms: i64) -> Self {
         Self {
             duration_ms,
             began: Instant(0),
@@ -24,7 +24,7 @@ impl Committer {
     /// Begins a transaction if none is open and `has_more` says that records remain to be sent.
     /// Commits the open one once its duration has passed or no records remain. Returns the error of
     /// a failed transaction.
-    pub fn drive(
+    pub(crate) fn drive(
         &mut self,
         now: Instant,
         producer: &mut Producer,
@@ -52,7 +52,7 @@ impl Committer {
     /// Returns the time at which [`Committer::drive`] should next begin or commit a transaction, or
     /// `None` while the producer waits for a broker. `has_more` says whether records remain to be
     /// sent.
-    pub fn deadline(&self, producer: &Producer, has_more: bool) -> Option<Instant> {
+    pub(crate) fn deadline(&self, producer: &Producer, has_more: bool) -> Option<Instant> {
         match producer.transaction_status()? {
             TransactionStatus::Busy => None,
             TransactionStatus::Open if has_more => Some(self.began.plus_ms(self.duration_ms)),

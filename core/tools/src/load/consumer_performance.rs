@@ -86,7 +86,7 @@ const FIGURES: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.
 
 /// The state machine of `kafka-consumer-perf-test`.
 #[derive(Clone, Debug)]
-pub struct ConsumerPerformance {
+pub(crate) struct ConsumerPerformance {
     reader: Reader,
     plan: Plan,
     /// Printed before any other output.
@@ -140,7 +140,7 @@ impl ConsumedTotals {
 }
 
 /// Parses the arguments of `kafka-consumer-perf-test` and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,

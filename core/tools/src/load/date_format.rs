@@ -5,11 +5,11 @@ use ottla_base::time_pattern::{Fault, Item, SIMPLE_LETTERS, Writer, read};
 
 /// A parsed date pattern.
 #[derive(Clone, Debug)]
-pub struct DateFormat(Vec<Item>);
+pub(crate) struct DateFormat(Vec<Item>);
 
 impl DateFormat {
     /// Parses a pattern. Errors have Java's wording.
-    pub fn parse(pattern: &str) -> Result<Self, String> {
+    pub(crate) fn parse(pattern: &str) -> Result<Self, String> {
         // Rust's formatting cannot pad a number to a greater width.
         let count_max = |letter| {
             if SIMPLE_LETTERS.contains(letter) {
@@ -29,7 +29,7 @@ impl DateFormat {
     }
 
     /// Formats a timestamp by the pattern.
-    pub fn format(&self, time: Timestamp) -> String {
+    pub(crate) fn format(&self, time: Timestamp) -> String {
         let zone_name = &|_| "UTC".to_owned();
         let writer = Writer {
             offset_seconds: 0,

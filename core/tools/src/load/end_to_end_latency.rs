@@ -1,5 +1,6 @@
 //! `kafka-e2e-latency`: measures the time from producer to consumer, one record at a time.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::producer::ProducerOptions;
@@ -73,7 +74,7 @@ const PLACES: [&str; 6] = [
 
 /// The state machine of `kafka-e2e-latency`.
 #[derive(Clone, Debug)]
-pub struct EndToEndLatency {
+pub(crate) struct EndToEndLatency {
     plan: Plan,
     greeting: String,
     phase: Phase,
@@ -116,7 +117,7 @@ struct InFlightRecord {
 }
 
 /// Parses the arguments of `kafka-e2e-latency` and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -298,7 +299,7 @@ impl EndToEndLatency {
             let partitions = known
                 .partitions
                 .keys()
-                .map(|index| ((topic.clone(), *index), Some(-1)))
+                .map(|index| (TopicPartition::new(topic.clone(), *index), Some(-1)))
                 .collect();
             let consumer =
                 Consumer::assign(self.plan.consumer.clone(), partitions).over(session.clone(), now);

@@ -1,17 +1,17 @@
 //! Load tools: throughput and latency tests, and the verifiable producer and consumer.
 
 mod committer;
-pub mod consumer_performance;
+pub(crate) mod consumer_performance;
 pub(super) mod date_format;
-pub mod end_to_end_latency;
+pub(crate) mod end_to_end_latency;
 mod payload;
-pub mod producer_performance;
+pub(crate) mod producer_performance;
 mod sized_record;
 mod stats;
 mod throttle;
 mod two_clients;
-pub mod verifiable_consumer;
-pub mod verifiable_producer;
+pub(crate) mod verifiable_consumer;
+pub(crate) mod verifiable_producer;
 
 use ottla_client::Target;
 

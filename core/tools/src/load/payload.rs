@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;
-use ottla_node::config::text;
 use ottla_pattern::JavaPattern;
 
 /// The way in which a load test generates record values: random letters, a random choice from a
 /// list, or the record's number.
 #[derive(Clone, Debug)]
-pub enum Payload {
+pub(crate) enum Payload {
     /// This many random capital letters.
     Random(usize),
     /// A random choice among these values.
@@ -18,29 +17,29 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Splits a text at a regular expression, as `java.util.Scanner` does. Returns `None` if the
-    /// expression is invalid or matching fails.
-    pub fn split(whole: &str, delimiter: &str) -> Option<Vec<Bytes>> {
+    /// Splits a file at a regular expression, as `java.util.Scanner` does. Bytes that are no text
+    /// stay in their payload. Returns `None` if the expression is invalid or matching fails.
+    pub(crate) fn split(file: &[u8], delimiter: &str) -> Option<Vec<Bytes>> {
+        let delimiter = JavaPattern::new(delimiter).ok()?;
         let mut parts = Vec::new();
         let mut start = 0;
-        for found in JavaPattern::new(delimiter).ok()?.find_all(whole).ok()? {
-            if found.start > 0 {
-                parts.push(whole.get(start..found.start)?);
+        let mut chunk_start = 0;
+        for chunk in file.utf8_chunks() {
+            for found in delimiter.find_all(chunk.valid()).ok()? {
+                if chunk_start + found.start > 0 {
+                    parts.push(file.get(start..chunk_start + found.start)?);
+                }
+                start = chunk_start + found.end;
             }
-            start = found.end;
+            chunk_start += chunk.valid().len() + chunk.invalid().len();
         }
 
-        parts.extend(whole.get(start..).filter(|last| !last.is_empty()));
-        Some(
-            parts
-                .into_iter()
-                .map(|part| Bytes::copy_from_slice(&text::bytes(part)))
-                .collect(),
-        )
+        parts.extend(file.get(start..).filter(|last| !last.is_empty()));
+        Some(parts.into_iter().map(Bytes::copy_from_slice).collect())
     }
 
     /// Returns the value for the record with this number.
-    pub fn value(&self, record: u64, rng: &mut Rng) -> Bytes {
+    pub(crate) fn value(&self, record: u64, rng: &mut Rng) -> Bytes {
         match self {
             Self::Random(size) => letters(*size, rng),
             Self::OneOf(payloads) => {
@@ -74,8 +73,8 @@ mod tests {
 
     #[test]
     fn payloads_are_split_as_a_scanner_does() {
-        let split = |text, delimiter| -> Vec<String> {
-            let parts = Payload::split(text, delimiter).unwrap();
+        let split = |text: &str, delimiter| -> Vec<String> {
+            let parts = Payload::split(text.as_bytes(), delimiter).unwrap();
             parts
                 .iter()
                 .map(|part| String::from_utf8_lossy(part).into_owned())
@@ -83,8 +82,8 @@ mod tests {
         };
         assert_eq!(split("a\nb\n\nc\n", "\n"), ["a", "b", "", "c"]);
         assert_eq!(split(",a;b", "[,;]"), ["a", "b"]);
-        assert_eq!(Payload::split("a", "("), None);
-        let korean = Payload::split(&text::of_bytes(b"\xc7\xd1\n\xb1\xdb\n"), "\n").unwrap();
+        assert_eq!(Payload::split(b"a", "("), None);
+        let korean = Payload::split(b"\xc7\xd1\n\xb1\xdb\n", "\n").unwrap();
         assert_eq!(korean, [&b"\xc7\xd1"[..], b"\xb1\xdb"]);
     }
 

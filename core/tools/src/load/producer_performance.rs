@@ -127,7 +127,7 @@ static GRAMMAR: Grammar = Grammar {
 
 /// The state machine of `kafka-producer-perf-test`.
 #[derive(Clone, Debug)]
-pub struct ProducerPerformance {
+pub(crate) struct ProducerPerformance {
     producer: Producer,
     committer: Committer,
     rng: Rng,
@@ -163,7 +163,7 @@ struct Plan {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -370,9 +370,13 @@ fn payload(
 
     let text = environment.files.get(path).filter(|text| !text.is_empty());
     let text = text.ok_or("File does not exist or empty file provided.")?;
+    let file = environment
+        .binary_files
+        .get(path)
+        .map_or(text.as_bytes(), |bytes| bytes);
     let delimiter = options.value("payload-delimiter").unwrap_or("\\n");
     let payloads =
-        Payload::split(text, delimiter).ok_or("The delimiter is no regular expression.")?;
+        Payload::split(file, delimiter).ok_or("The delimiter is no regular expression.")?;
     said.push_str(&format!("Number of records read: {}\n", payloads.len()));
     if payloads.is_empty() {
         Err("No payload file, record size or payload-monotonic option provided.")

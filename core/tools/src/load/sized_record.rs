@@ -7,7 +7,7 @@ use ottla_protocol::Str;
 
 /// The sizes of a record's parts in bytes, and its number of headers.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sizes {
+pub(crate) struct Sizes {
     pub key: i32,
     pub value: i32,
     pub headers: i32,
@@ -19,7 +19,7 @@ pub struct Sizes {
 impl Sizes {
     /// Builds a record whose key, value and headers have these sizes. Each is filled with one
     /// random capital letter.
-    pub fn record(self, topic: &Str, rng: &mut Rng) -> ProducerRecord {
+    pub(crate) fn record(self, topic: &Str, rng: &mut Rng) -> ProducerRecord {
         let mut letters = |size: i32| -> Bytes {
             let letter = b'A' + u8::try_from(rng.below(26)).unwrap_or(0);
             vec![letter; usize::try_from(size).unwrap_or(0)].into()
@@ -45,7 +45,7 @@ impl Sizes {
 
 /// Returns an error message if the records that were `read` back are anything but one copy of
 /// `sent`. Returns `None` if nothing was read.
-pub fn fault(sent: &ProducerRecord, read: &[ConsumerRecord]) -> Option<String> {
+pub(crate) fn fault(sent: &ProducerRecord, read: &[ConsumerRecord]) -> Option<String> {
     let text = |bytes: &Option<Bytes>| {
         String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
     };

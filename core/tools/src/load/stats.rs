@@ -7,7 +7,7 @@ const LATENCIES_MAX: u64 = 500_000;
 
 /// Counts of records, bytes and latencies. Times are wall clock, in ms.
 #[derive(Clone, Debug)]
-pub struct Stats {
+pub(crate) struct Stats {
     start: Timestamp,
     reporting_interval_ms: i64,
     /// These statistics cover only the records after the warm-up.
@@ -58,7 +58,7 @@ impl Sums {
 impl Stats {
     /// Starts the statistics for a test of `records` records. `is_steady_state` says that they
     /// cover only the part after the warm-up.
-    pub fn new(
+    pub(crate) fn new(
         now: Timestamp,
         records: u64,
         reporting_interval_ms: i64,
@@ -79,7 +79,7 @@ impl Stats {
 
     /// Adds a delivered record to the load test's statistics. After each reporting interval,
     /// appends a line with throughput and latency to `out`, unless progress reports are turned off.
-    pub fn record(&mut self, now: Timestamp, latency_ms: i64, bytes: u64, out: &mut String) {
+    pub(crate) fn record(&mut self, now: Timestamp, latency_ms: i64, bytes: u64, out: &mut String) {
         if self.whole.count.checked_rem(self.sampling) == Some(0) {
             self.latencies.push(latency_ms);
         }
@@ -112,7 +112,7 @@ impl Stats {
 
     /// Formats the last line of a producer performance test: the whole run's record count,
     /// throughput and latencies.
-    pub fn total(&mut self, now: Timestamp) -> String {
+    pub(crate) fn total(&mut self, now: Timestamp) -> String {
         let (records, megabytes) = self.whole.rates(now - self.start);
         let Sums {
             count,

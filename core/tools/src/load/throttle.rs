@@ -8,7 +8,7 @@ const WAIT_MIN_MS: i64 = 2;
 /// A load test's rate limiter, which allows about `target` records per second, or any rate if that
 /// is negative. The first two records are never delayed, so a target of 0 allows exactly two.
 #[derive(Clone, Copy, Debug)]
-pub struct Throttle {
+pub(crate) struct Throttle {
     target: f64,
     start: Instant,
 }
@@ -16,13 +16,13 @@ pub struct Throttle {
 impl Throttle {
     /// Creates a throttle for about `target` records per second, measured from `start`. A negative
     /// `target` means no limit.
-    pub fn new(target: f64, start: Instant) -> Self {
+    pub(crate) fn new(target: f64, start: Instant) -> Self {
         Self { target, start }
     }
 
     /// Returns when the next record may be sent without exceeding the target rate, or `None` if it
     /// may go now. `sent` counts the records sent so far.
-    pub fn wait(&self, sent: u64, now: Instant) -> Option<Instant> {
+    pub(crate) fn wait(&self, sent: u64, now: Instant) -> Option<Instant> {
         if self.target < 0.0 || sent < 2 {
             return None;
         }

@@ -5,7 +5,7 @@ use ottla_client::{LinkEffect, LinkEvent, LinkId};
 
 /// Renumbers the connection id in `effect`, so that a tool's two Kafka clients never use the same
 /// id. Client 0 gets the even ids, and client 1 the odd.
-pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
+pub(crate) fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
     let named = |link: LinkId| LinkId(link.0 * 2 + client);
     match effect {
         LinkEffect::Open { link, target } => LinkEffect::Open {
@@ -22,7 +22,7 @@ pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
 
 /// Routes a network event in a tool that runs two Kafka clients. Connection `n` belongs to client
 /// `n % 2`, which knows it as `n / 2`. Returns the client's number and the renumbered event.
-pub fn inward(event: LinkEvent) -> (u64, LinkEvent) {
+pub(crate) fn inward(event: LinkEvent) -> (u64, LinkEvent) {
     let named = |link: LinkId| LinkId(link.0 / 2);
     match event {
         LinkEvent::Opened(link) => (link.0 % 2, LinkEvent::Opened(named(link))),

@@ -1,12 +1,13 @@
 //! `kafka-verifiable-consumer`: consumes in a group, commits its offsets, and prints each event as
 //! a line of JSON.
 
-use ottla_base::json::quoted;
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, ConsumerEvent, ConsumerRecord, LinkEffect};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::ErrorCode;
+use serde_json::json;
 
 use super::{bootstrap, missing_file, uncaught_exception_exit};
 use crate::client_config::Properties;
@@ -91,7 +92,7 @@ static GRAMMAR: Grammar = Grammar {
 
 /// The state machine of `kafka-verifiable-consumer`.
 #[derive(Clone, Debug)]
-pub struct VerifiableConsumer {
+pub(crate) struct VerifiableConsumer {
     consumer: Consumer,
     plan: Plan,
     /// Printed before any other output.
@@ -100,8 +101,8 @@ pub struct VerifiableConsumer {
     consumed: u64,
     commit: Commit,
     /// The partitions whose offsets are to be committed.
-    read: SmallSet<(Str, i32)>,
-    assigned: Vec<(Str, i32)>,
+    read: SmallSet<TopicPartition>,
+    assigned: Vec<TopicPartition>,
     /// The exit code, set while the consumer is closing.
     ending: Option<i32>,
     exit_code: Option<i32>,
@@ -130,7 +131,7 @@ struct Plan {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -249,9 +250,9 @@ fn event(now: Now, name: &str, members: &str) -> String {
 }
 
 /// Formats a partition as the JSON members `topic` and `partition`, without braces.
-fn partition_members(partition: &(Str, i32)) -> String {
-    let (topic, partition) = partition;
-    format!("\"topic\":{},\"partition\":{partition}", quoted(topic))
+fn partition_members(partition: &TopicPartition) -> String {
+    let TopicPartition { topic, partition } = partition;
+    format!("\"topic\":{},\"partition\":{partition}", json!(topic))
 }
 
 /// Formats a JSON array of objects. Each item is one object's text without its braces, such as
@@ -263,14 +264,10 @@ fn json_object_array(items: impl Iterator<Item = String>) -> String {
 
 /// Formats a consumed record as the JSON line of a `record_data` event.
 fn record_data(now: Now, record: &ConsumerRecord) -> String {
-    let text = |bytes: &Option<bytes::Bytes>| {
-        bytes.as_ref().map_or("null".to_owned(), |bytes| {
-            quoted(&String::from_utf8_lossy(bytes))
-        })
-    };
+    let text = |bytes: &Option<bytes::Bytes>| json!(bytes.as_deref().map(String::from_utf8_lossy));
     let key = text(&record.key);
     let value = text(&record.value);
-    let topic = quoted(&record.topic);
+    let topic = json!(record.topic);
     let partition = record.partition;
     let offset = record.offset;
     let members = format!(
@@ -292,7 +289,7 @@ impl VerifiableConsumer {
         for happened in self.consumer.take_events() {
             match happened {
                 ConsumerEvent::Assigned(partitions) => {
-                    let stays = |partition: &mut (Str, i32)| {
+                    let stays = |partition: &mut TopicPartition| {
                         !self.plan.is_classic && partitions.contains(partition)
                     };
                     let kept: Vec<_> = self.assigned.extract_if(.., stays).collect();
@@ -356,18 +353,18 @@ impl VerifiableConsumer {
     fn report_commit(
         &mut self,
         cx: &mut ToolCx<'_>,
-        offsets: &[((Str, i32), i64)],
+        offsets: &[(TopicPartition, i64)],
         error: Option<ErrorCode>,
     ) {
         if std::mem::replace(&mut self.commit, Commit::None) != Commit::Asked {
             return;
         }
 
-        let offset = |(partition, offset): &((Str, i32), i64)| {
+        let offset = |(partition, offset): &(TopicPartition, i64)| {
             format!("{},\"offset\":{offset}", partition_members(partition))
         };
         let why = error
-            .map(|error| format!(",\"error\":{}", quoted(error.message())))
+            .map(|error| format!(",\"error\":{}", json!(error.message())))
             .unwrap_or_default();
         let offsets = json_object_array(offsets.iter().map(offset));
         let success = error.is_none();
@@ -393,7 +390,7 @@ impl VerifiableConsumer {
             if self.plan.commits_itself {
                 self.read = records
                     .into_iter()
-                    .map(|record| (record.topic, record.partition))
+                    .map(|record| TopicPartition::new(record.topic, record.partition))
                     .collect();
                 self.commit_read(cx.now.monotonic);
             }
@@ -411,9 +408,9 @@ impl VerifiableConsumer {
     /// Counts polled records, and prints the `records_consumed` event. Records beyond
     /// `--max-messages` stay unconsumed: the consumer seeks back to them.
     fn handle_records(&mut self, cx: &mut ToolCx<'_>, records: &[ConsumerRecord]) {
-        let mut partitions: Vec<((Str, i32), Vec<&ConsumerRecord>)> = Vec::new();
+        let mut partitions: Vec<(TopicPartition, Vec<&ConsumerRecord>)> = Vec::new();
         for record in records {
-            let partition = (record.topic.clone(), record.partition);
+            let partition = TopicPartition::new(record.topic.clone(), record.partition);
             match partitions.iter_mut().find(|(other, _)| *other == partition) {
                 Some((_, records)) => records.push(record),
                 None => partitions.push((partition, vec![record])),

@@ -2,12 +2,12 @@
 //! line of JSON.
 
 use bytes::Bytes;
-use ottla_base::json::quoted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::BTreeMap;
 use ottla_client::{Delivery, LinkEffect, Producer, ProducerRecord, RecordId};
 use ottla_protocol::Str;
+use serde_json::json;
 
 use super::throttle::Throttle;
 use super::{bootstrap, missing_file, uncaught_exception_exit};
@@ -94,7 +94,7 @@ static GRAMMAR: Grammar = Grammar {
 
 /// The state machine of `kafka-verifiable-producer`.
 #[derive(Clone, Debug)]
-pub struct VerifiableProducer {
+pub(crate) struct VerifiableProducer {
     producer: Producer,
     plan: Plan,
     /// Printed before any other output.
@@ -127,7 +127,7 @@ struct Plan {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -288,10 +288,13 @@ impl VerifiableProducer {
                 continue;
             };
             self.acked += u64::from(delivery.outcome.is_ok());
-            let key = key.map_or("null".to_owned(), |key| quoted(&key));
-            cx.output
-                .stdout
-                .push_str(&format_delivery(cx.now, &key, &quoted(&value), &delivery));
+            let key = json!(key).to_string();
+            cx.output.stdout.push_str(&format_delivery(
+                cx.now,
+                &key,
+                &json!(value).to_string(),
+                &delivery,
+            ));
         }
     }
 
@@ -316,7 +319,7 @@ impl VerifiableProducer {
 /// Formats the outcome of a delivery as a line of JSON.
 fn format_delivery(now: Now, key: &str, value: &str, delivery: &Delivery) -> String {
     let now = now.wall;
-    let topic = quoted(&delivery.topic);
+    let topic = json!(delivery.topic);
     match &delivery.outcome {
         Ok(metadata) => format!(
             "{{\"timestamp\":{now},\"name\":\"producer_send_success\",\"key\":{key},\"value\":{value},\"offset\":{},\"topic\":{topic},\"partition\":{}}}\n",
@@ -326,7 +329,7 @@ fn format_delivery(now: Now, key: &str, value: &str, delivery: &Delivery) -> Str
             let Refusal { class, message } = undelivered(error);
             format!(
                 "{{\"timestamp\":{now},\"name\":\"producer_send_error\",\"topic\":{topic},\"key\":{key},\"value\":{value},\"exception\":\"class {class}\",\"message\":{}}}\n",
-                quoted(&message)
+                json!(message)
             )
         }
     }

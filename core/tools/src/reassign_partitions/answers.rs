@@ -1,5 +1,6 @@
 //! Handles the responses of `kafka-reassign-partitions`, and picks the next stage.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_client::Reply;
 use ottla_node::controller::racks::Racks;
@@ -16,7 +17,6 @@ use super::{ReassignPartitions, Stage};
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::TopicPartition;
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -64,7 +64,11 @@ impl ReassignPartitions {
         let verifies = matches!(self.action, Action::Verify { .. });
         if let Action::Execute(Execution { plan, .. }) = &self.action {
             // A broker that is down may keep the replicas that it has.
-            let has_replica = |(name, index): &TopicPartition, id: &i32| {
+            let has_replica = |TopicPartition {
+                                   topic: name,
+                                   partition: index,
+                               }: &TopicPartition,
+                               id: &i32| {
                 let topics = answer
                     .topics
                     .iter()
@@ -99,7 +103,7 @@ impl ReassignPartitions {
             }
 
             for partition in &topic.partitions {
-                let place = (name.clone(), partition.partition_index);
+                let place = TopicPartition::new(name.clone(), partition.partition_index);
                 self.current.insert(place, partition.replica_nodes.clone());
             }
         }
@@ -226,13 +230,16 @@ impl ReassignPartitions {
         let topics = by_topic(
             self.current
                 .keys()
-                .map(|(topic, partition)| (topic, *partition)),
+                .map(|TopicPartition { topic, partition }| (topic, *partition)),
         );
 
         for (topic, partitions) in topics {
-            let first = partitions
-                .first()
-                .and_then(|first| self.current.get(&(topic.clone(), *first)));
+            let first = partitions.first().and_then(|first| {
+                self.current.get(&TopicPartition {
+                    topic: topic.clone(),
+                    partition: *first,
+                })
+            });
             let replicas = first.map_or(0, Vec::len);
             if there.is_empty() {
                 return Err(refused(
@@ -251,7 +258,10 @@ impl ReassignPartitions {
             let mut racks = Racks::new(&mut self.rng, usable);
             for partition in (0..).take(partitions.len()) {
                 proposed.insert(
-                    (topic.clone(), partition),
+                    TopicPartition {
+                        topic: topic.clone(),
+                        partition,
+                    },
                     racks.place(&mut self.rng, replicas),
                 );
             }
@@ -277,7 +287,7 @@ impl ReassignPartitions {
                     partition.error_message.as_deref(),
                 );
                 failures.push((
-                    (topic.name.detached(), partition.partition_index),
+                    TopicPartition::new(topic.name.detached(), partition.partition_index),
                     why.message,
                 ));
             }

@@ -8,6 +8,7 @@ mod reassignments;
 mod requests;
 mod throttles;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
@@ -23,7 +24,7 @@ use super::admin::{Admin, ClusterRequirement};
 use super::client_config::admin_session;
 use super::configs::resources::{BROKER, TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
-use super::partitions::{TopicPartition, ask_metadata};
+use super::partitions::ask_metadata;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -66,7 +67,7 @@ enum Stage {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(
+pub(crate) fn start(
     arguments: &[String],
     environment: &Environment,
     rng: &mut Rng,
@@ -161,14 +162,13 @@ impl ReassignPartitions {
                 plan.directories.keys().cloned().into_set()
             }
             _ => {
-                let replicas = self
-                    .current
-                    .iter()
-                    .flat_map(|((topic, partition), replicas)| {
+                let replicas = self.current.iter().flat_map(
+                    |(TopicPartition { topic, partition }, replicas)| {
                         replicas
                             .iter()
                             .map(|broker| (*broker, topic.clone(), *partition))
-                    });
+                    },
+                );
                 replicas.into_set()
             }
         }

@@ -121,7 +121,7 @@ fn grammar(action: &str) -> (&'static [&'static str], &'static [&'static str]) {
 /// The operation that `kafka-reassign-partitions` is to perform, such as `--generate`, `--execute`
 /// or `--verify`.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub(crate) enum Action {
     Generate {
         topics: Vec<Str>,
         brokers: Vec<i32>,
@@ -143,18 +143,18 @@ pub enum Action {
 /// A partition reassignment plan with the options given to `--execute`. Throttles are in bytes per
 /// second; negative means none.
 #[derive(Clone, Debug)]
-pub struct Execution {
+pub(crate) struct Execution {
     pub plan: Plan,
-    pub is_additional: bool,
-    pub throttle: i64,
-    pub directories_throttle: i64,
+    pub(crate) is_additional: bool,
+    pub(crate) throttle: i64,
+    pub(crate) directories_throttle: i64,
     pub timeout_ms: i64,
-    pub keeps_replication_factor: bool,
+    pub(crate) keeps_replication_factor: bool,
 }
 
 /// Parses the arguments of `kafka-reassign-partitions` into its action, such as `execute`, and its
 /// options. A syntax error is worded like an uncaught Java exception, as in Kafka's tool.
-pub fn read(arguments: &[String]) -> Result<(&'static str, Options), Exit> {
+pub(crate) fn read(arguments: &[String]) -> Result<(&'static str, Options), Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
     let options = MANUAL.read(arguments, |message| Exit {
         stderr: format!(
@@ -205,7 +205,7 @@ pub fn read(arguments: &[String]) -> Result<(&'static str, Options), Exit> {
 
 /// Parses the options of the named action, such as `generate` or `execute`, and the JSON files that
 /// they refer to.
-pub fn understand(
+pub(crate) fn understand(
     action: &str,
     options: &Options,
     environment: &Environment,

@@ -1,25 +1,25 @@
 //! Reassignment plans: the target replicas of partitions, and their log directories.
 
-use ottla_base::json::{Json, quoted};
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_protocol::Str;
+use serde_json::{Value, json};
 
 use crate::decode_json::{self, array, check_version, field, number, object, text};
 use crate::failure::Refusal;
-use crate::partitions::TopicPartition;
 
 /// The entry of `log_dirs` that allows any directory.
 const ANY: &str = "any";
 
 /// A replica: its broker, its topic and its partition.
-pub type Replica = (i32, Str, i32);
+pub(crate) type Replica = (i32, Str, i32);
 /// The replicas' broker ids for each partition.
-pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// The contents of a reassignment JSON file: each partition's target replicas, in the file's order,
 /// and their target log directories.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub partitions: Vec<(TopicPartition, Vec<i32>)>,
     /// The target directories, without those that are `any`.
     pub directories: BTreeMap<Replica, Str>,
@@ -28,12 +28,12 @@ pub struct Plan {
 impl Plan {
     /// Parses a reassignment plan from a file's path and JSON text. It does not check for an empty
     /// plan or for duplicates.
-    pub fn parse(path: &str, json: &str) -> Result<Self, Refusal> {
+    pub(crate) fn parse(path: &str, json: &str) -> Result<Self, Refusal> {
         let plan = decode_json::plan(path, json)?;
         check_version(&plan)?;
         let mut read = Self::default();
         for item in array_field(&plan, "partitions")? {
-            let place = (
+            let place = TopicPartition::new(
                 text(field(item, "topic")?)?,
                 number(field(item, "partition")?, "Integer")?,
             );
@@ -61,8 +61,9 @@ impl Plan {
                     .iter()
                     .zip(directories)
                     .filter(|(_, directory)| **directory != *ANY);
-                let wanted = wanted
-                    .map(|(broker, directory)| ((*broker, place.0.clone(), place.1), directory));
+                let wanted = wanted.map(|(broker, directory)| {
+                    ((*broker, place.topic.clone(), place.partition), directory)
+                });
                 read.directories.extend(wanted);
             }
             read.partitions.push((place, replicas));
@@ -71,7 +72,7 @@ impl Plan {
     }
 
     /// Returns the plan if it is valid: not empty, and without duplicate partitions or replicas.
-    pub fn checked(self) -> Result<Self, Refusal> {
+    pub(crate) fn checked(self) -> Result<Self, Refusal> {
         if self.partitions.is_empty() {
             return Err(command_failed_error(
                 "Partition reassignment list cannot be empty".to_owned(),
@@ -124,11 +125,11 @@ impl Plan {
     }
 
     /// Returns the plan's topics, sorted and without duplicates.
-    pub fn topics(&self) -> Vec<Str> {
+    pub(crate) fn topics(&self) -> Vec<Str> {
         let mut topics: Vec<Str> = self
             .partitions
             .iter()
-            .map(|((topic, _), _)| topic.clone())
+            .map(|(TopicPartition { topic, .. }, _)| topic.clone())
             .collect();
         topics.sort_unstable();
         topics.dedup();
@@ -136,7 +137,7 @@ impl Plan {
     }
 
     /// Returns the replicas by partition. A later entry for a partition replaces an earlier one.
-    pub fn assignment(&self) -> Assignment {
+    pub(crate) fn assignment(&self) -> Assignment {
         self.partitions.iter().cloned().into_map()
     }
 }
@@ -149,8 +150,8 @@ fn command_failed_error(sentence: String) -> Refusal {
 /// Returns the array field `name` of a reassignment's JSON; empty if the field is missing. Fails if
 /// the field is miscapitalised, such as `Partitions`. Kafka's tool silently ignores such a field,
 /// and so verifies nothing.
-fn array_field<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
-    if let (None, Json::Object(members)) = (plan.get(name), plan)
+fn array_field<'j>(plan: &'j Value, name: &str) -> Result<&'j [Value], Refusal> {
+    if let (None, Value::Object(members)) = (plan.get(name), plan)
         && let Some((key, _)) = members
             .iter()
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
@@ -174,7 +175,7 @@ fn duplicates<T: Clone + PartialEq>(items: &[T]) -> Vec<T> {
 }
 
 /// Parses the `--topics-to-move-json-file` of `--generate`.
-pub fn topics_to_move(path: &str, json: &str) -> Result<Vec<Str>, Refusal> {
+pub(crate) fn topics_to_move(path: &str, json: &str) -> Result<Vec<Str>, Refusal> {
     let plan = decode_json::plan(path, json)?;
     check_version(&plan)?;
     let topics = array_field(&plan, "topics")?.iter();
@@ -196,28 +197,28 @@ pub fn topics_to_move(path: &str, json: &str) -> Result<Vec<Str>, Refusal> {
 }
 
 /// Formats a partition as `topic-partition`.
-pub fn named((topic, partition): &TopicPartition) -> String {
+pub(crate) fn named(TopicPartition { topic, partition }: &TopicPartition) -> String {
     format!("{topic}-{partition}")
 }
 
 /// Formats a replica as `topic-partition-broker`.
-pub fn named_replica((broker, topic, partition): &Replica) -> String {
+pub(crate) fn named_replica((broker, topic, partition): &Replica) -> String {
     format!("{topic}-{partition}-{broker}")
 }
 
 /// Formats an assignment as the JSON of a plan file.
-pub fn json(assignment: &Assignment, directories: &BTreeMap<Replica, Str>) -> String {
+pub(crate) fn json(assignment: &Assignment, directories: &BTreeMap<Replica, Str>) -> String {
     let partitions: Vec<String> = assignment
         .iter()
-        .map(|((topic, partition), replicas)| {
+        .map(|(TopicPartition { topic, partition }, replicas)| {
             let directory = |broker: &i32| {
                 let place = (*broker, topic.clone(), *partition);
-                quoted(directories.get(&place).map_or(ANY, |directory| directory))
+                json!(directories.get(&place).map_or(ANY, |directory| directory)).to_string()
             };
             let directories: Vec<String> = replicas.iter().map(directory).collect();
             format!(
                 "{{\"topic\":{},\"partition\":{partition},\"replicas\":[{}],\"log_dirs\":[{}]}}",
-                quoted(topic),
+                json!(topic),
                 ids(replicas),
                 directories.join(",")
             )
@@ -230,7 +231,7 @@ pub fn json(assignment: &Assignment, directories: &BTreeMap<Replica, Str>) -> St
 }
 
 /// Joins ids with commas.
-pub fn ids<'i>(ids: impl IntoIterator<Item = &'i i32>) -> String {
+pub(crate) fn ids<'i>(ids: impl IntoIterator<Item = &'i i32>) -> String {
     ids.into_iter()
         .map(i32::to_string)
         .collect::<Vec<_>>()

@@ -1,5 +1,6 @@
 //! Ongoing reassignments and replica locations as brokers report them, and a plan's progress.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_client::Reply;
 use ottla_protocol::messages::{DescribeLogDirsResponse, ListPartitionReassignmentsResponse};
@@ -7,18 +8,17 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::plan::{Assignment, Plan, Replica, ids, named, named_replica};
 use crate::failure::{Refusal, refusal};
-use crate::partitions::TopicPartition;
 
 /// A reassignment that is under way.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ongoing {
+pub(crate) struct Ongoing {
     pub replicas: Vec<i32>,
-    pub adding: Vec<i32>,
+    pub(crate) adding: Vec<i32>,
     pub removing: Vec<i32>,
 }
 
 /// Decodes the ongoing reassignments. Returns `None` if the node was not the active controller.
-pub fn ongoing(reply: &Reply) -> Result<Option<BTreeMap<TopicPartition, Ongoing>>, Refusal> {
+pub(crate) fn ongoing(reply: &Reply) -> Result<Option<BTreeMap<TopicPartition, Ongoing>>, Refusal> {
     let answer: ListPartitionReassignmentsResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
@@ -34,14 +34,17 @@ pub fn ongoing(reply: &Reply) -> Result<Option<BTreeMap<TopicPartition, Ongoing>
                 adding: partition.adding_replicas,
                 removing: partition.removing_replicas,
             };
-            found.insert((topic.name.detached(), partition.partition_index), ongoing);
+            found.insert(
+                TopicPartition::new(topic.name.detached(), partition.partition_index),
+                ongoing,
+            );
         }
     }
     Ok(Some(found))
 }
 
 /// Formats the output of `--list`.
-pub fn listed(ongoing: &BTreeMap<TopicPartition, Ongoing>) -> String {
+pub(crate) fn listed(ongoing: &BTreeMap<TopicPartition, Ongoing>) -> String {
     if ongoing.is_empty() {
         return "No partition reassignments found.\n".to_owned();
     }
@@ -69,7 +72,7 @@ pub fn listed(ongoing: &BTreeMap<TopicPartition, Ongoing>) -> String {
 }
 
 /// Formats the status of each partition of a plan, for `--verify`.
-pub fn states(
+pub(crate) fn states(
     plan: &Plan,
     ongoing: &BTreeMap<TopicPartition, Ongoing>,
     current: &Assignment,
@@ -95,13 +98,16 @@ let target = ids(&target);
 
 /// A replica's current log directory, and the one that it is moving to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Directories {
+pub(crate) struct Directories {
     pub current: Option<Str>,
     pub future: Option<Str>,
 }
 
 /// Decodes a broker's DescribeLogDirs response into the directories of its replicas.
-pub fn directories(broker: i32, reply: &Reply) -> Result<BTreeMap<Replica, Directories>, Refusal> {
+pub(crate) fn directories(
+    broker: i32,
+    reply: &Reply,
+) -> Result<BTreeMap<Replica, Directories>, Refusal> {
     let answer: DescribeLogDirsResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
@@ -132,7 +138,7 @@ pub fn directories(broker: i32, reply: &Reply) -> Result<BTreeMap<Replica, Direc
 
 /// Formats a status line for each replica that a reassignment plan moves between log directories.
 /// The flag is true if every such replica was found and none is still moving.
-pub fn moves(
+pub(crate) fn moves(
     wanted: &BTreeMap<Replica, Str>,
     found: &BTreeMap<Replica, Directories>,
 ) -> (String, bool) {
@@ -170,7 +176,7 @@ mod tests {
 
     #[test]
     fn what_is_under_way_is_told() {
-        let place = (Str::from("t"), 0);
+        let place = TopicPartition::new(Str::from("t"), 0);
         let one = Ongoing {
             replicas: vec![1, 2],
             adding: vec![2],

@@ -1,5 +1,6 @@
 //! The requests of `kafka-reassign-partitions`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::Destination;
@@ -25,7 +26,9 @@ use crate::admin::Admin;
 const TIMEOUT_MS: i32 = 60_000;
 
 /// Groups partitions by topic.
-pub fn by_topic<'p>(places: impl IntoIterator<Item = (&'p Str, i32)>) -> BTreeMap<Str, Vec<i32>> {
+pub(crate) fn by_topic<'p>(
+    places: impl IntoIterator<Item = (&'p Str, i32)>,
+) -> BTreeMap<Str, Vec<i32>> {
     let mut topics: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in places {
         topics.entry(topic.clone()).or_default().push(partition);
@@ -45,7 +48,7 @@ impl ReassignPartitions {
             let topics = by_topic(
                 partitions
                     .iter()
-                    .map(|((topic, partition), _)| (topic, *partition)),
+                    .map(|(TopicPartition { topic, partition }, _)| (topic, *partition)),
             );
             let topics = topics.into_iter();
             topics
@@ -112,7 +115,14 @@ impl ReassignPartitions {
         );
         let mut topics: Vec<ReassignableTopic> = Vec::new();
 
-        for ((name, partition_index), replicas) in self.changes() {
+        for (
+            TopicPartition {
+                topic: name,
+                partition: partition_index,
+            },
+            replicas,
+        ) in self.changes()
+        {
             let partition = ReassignablePartition {
                 partition_index,
                 replicas,

@@ -1,28 +1,28 @@
 //! Throttles of moving replicas (KIP-73): sources, destinations, and the rate-limiting settings.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_protocol::Str;
 
 use super::plan::Assignment;
 use super::reassignments::Ongoing;
-use crate::partitions::TopicPartition;
 
 /// The brokers' throttle keys, which are unset once the replicas have moved.
-pub const OF_BROKERS: [&str; 3] = [
+pub(crate) const OF_BROKERS: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     DIRECTORIES,
 ];
 /// The key of the throttle for moves between a broker's directories.
-pub const DIRECTORIES: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+pub(crate) const DIRECTORIES: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The topics' throttle keys.
-pub const OF_TOPICS: [&str; 2] = [
+pub(crate) const OF_TOPICS: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
 
 /// Settings to alter. A key without a value is unset.
-pub type Settings = Vec<(Str, Option<Str>)>;
+pub(crate) type Settings = Vec<(Str, Option<Str>)>;
 
 /// The brokers that a partition's replicas are copied from and to.
 #[derive(Clone, Debug, Default)]
@@ -34,12 +34,12 @@ struct Move {
 /// The source and destination brokers of each partition being reassigned, from which the
 /// replication throttles are derived.
 #[derive(Clone, Debug, Default)]
-pub struct Moves(BTreeMap<TopicPartition, Move>);
+pub(crate) struct Moves(BTreeMap<TopicPartition, Move>);
 
 impl Moves {
     /// Computes the source and destination brokers of each partition that is being reassigned, or
     /// that `plan` will reassign. `current` holds the partitions' present replicas.
-    pub fn new(
+    pub(crate) fn new(
         ongoing: &BTreeMap<TopicPartition, Ongoing>,
         plan: &Assignment,
         current: &Assignment,
@@ -85,9 +85,9 @@ impl Moves {
 
     /// Builds each topic's throttled-replica settings for these moves. Source replicas are
     /// throttled as leaders, and destination replicas as followers.
-    pub fn of_topics(&self) -> BTreeMap<Str, Settings> {
+    pub(crate) fn of_topics(&self) -> BTreeMap<Str, Settings> {
         let mut topics: BTreeMap<Str, [BTreeSet<String>; 2]> = BTreeMap::new();
-        for ((topic, partition), moving) in &self.0 {
+        for (TopicPartition { topic, partition }, moving) in &self.0 {
             let [leaders, followers] = topics.entry(topic.clone()).or_default();
             leaders.extend(moving.sources.iter().map(|id| format!("{partition}:{id}")));
             followers.extend(
@@ -113,7 +113,7 @@ impl Moves {
     }
 
     /// Returns all source and destination brokers.
-    pub fn brokers(&self) -> BTreeSet<i32> {
+    pub(crate) fn brokers(&self) -> BTreeSet<i32> {
         self.0
             .values()
             .flat_map(|moving| moving.sources.iter().chain(&moving.destinations))
@@ -124,7 +124,7 @@ impl Moves {
 
 /// Builds the configuration changes that set each of the replication throttle `keys` to `value`, or
 /// remove them if it is `None`.
-pub fn settings(keys: &[&'static str], value: Option<i64>) -> Settings {
+pub(crate) fn settings(keys: &[&'static str], value: Option<i64>) -> Settings {
     let value = value.map(|value| Str::from(value.to_string()));
     keys.iter()
         .map(|key| (Str::from(*key), value.clone()))
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn sources_and_destinations_are_throttled() {
-        let place = |partition| (Str::from("t"), partition);
+        let place = |partition| TopicPartition::new(Str::from("t"), partition);
         let ongoing = Ongoing {
             replicas: vec![1, 2, 3],
             adding: vec![3],

@@ -3,6 +3,7 @@
 mod options;
 mod tables;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::{Destination, Reply, Target};
@@ -76,7 +77,7 @@ impl<T: Into<Refusal>> From<T> for GroupRequestError {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, options) = options::parse(arguments, environment)?;
     let mut waiting = command.groups.iter().cloned().into_set();
     let steps = ShareGroups {
@@ -141,7 +142,14 @@ impl Steps for ShareGroups {
             Step::Plan(reset) => reset.ask(now, admin, &self.command),
             Step::Alter(planned) => {
                 let mut topics = BTreeMap::<_, Vec<_>>::new();
-                for ((topic, partition_index), start_offset) in planned.clone() {
+                for (
+                    TopicPartition {
+                        topic,
+                        partition: partition_index,
+                    },
+                    start_offset,
+                ) in planned.clone()
+                {
                     topics.entry(topic).or_default().push(NewStart {
                         partition_index,
                         start_offset,
@@ -300,7 +308,12 @@ impl ShareGroups {
                 let answer: AlterShareGroupOffsetsResponse = reply.decode()?;
                 let names: Vec<_> = planned
                     .keys()
-                    .map(|(topic, index)| format!("{topic}-{index}"))
+                    .map(
+                        |TopicPartition {
+                             topic,
+                             partition: index,
+                         }| format!("{topic}-{index}"),
+                    )
                     .collect();
                 let sentence = "Failed altering group offsets for the following partitions";
                 check(
@@ -405,7 +418,7 @@ impl ShareGroups {
 
     /// Starts the stage of an offset reset that computes the share group's new start offsets for
     /// `partitions`.
-    fn plan(&mut self, partitions: BTreeSet<(Str, i32)>) -> NextAction {
+    fn plan(&mut self, partitions: BTreeSet<TopicPartition>) -> NextAction {
         self.enter_step(Step::Plan(
             Reset::new(self.id.clone(), self.coordinator.0.clone()).of(partitions),
         ))
@@ -448,7 +461,7 @@ fn start_offsets(
             .filter(|partition| partition.error_code == 0);
         known.map(move |partition| {
             (
-                (topic.topic_name.clone(), partition.partition_index),
+                TopicPartition::new(topic.topic_name.clone(), partition.partition_index),
                 partition,
             )
         })

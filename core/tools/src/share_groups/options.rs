@@ -69,7 +69,10 @@ static SPECS: [OptionSpec; 20] = [
 
 /// Parses and validates the arguments of `kafka-share-groups`. Returns the command, and the options
 /// that it was built from.
-pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command, Options), Exit> {
+pub(crate) fn parse(
+    arguments: &[String],
+    environment: &Environment,
+) -> Result<(Command, Options), Exit> {
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let options = MANUAL.read(arguments, usage)?;
     check(&options).map_err(usage)?;

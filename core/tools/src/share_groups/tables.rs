@@ -1,5 +1,6 @@
 //! The tables of `kafka-share-groups`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_client::Target;
 use ottla_protocol::messages::DeleteShareGroupOffsetsResponse;
@@ -9,14 +10,13 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::consumer_groups::describe::assignment;
 use crate::failure::refusal;
-use crate::partitions::TopicPartition;
 use crate::table::Column::{AtLeast, Fixed, Last};
 use crate::table::{columns, of_group, or_dash};
 
-pub type Starts = BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>;
+pub(crate) type Starts = BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>;
 
 /// Formats the table of a share group's start offsets and lag, or a notice if it has none.
-pub fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
+pub(crate) fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
     if starts.is_empty() {
         return format!("Share group '{id}' has no offset information.\n");
     }
@@ -28,23 +28,32 @@ pub fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
         ("START-OFFSET", Fixed(13), false),
         ("LAG", Last, false),
     ];
-    let rows = starts.iter().map(|((topic, index), partition)| {
-        let known =
-            |number: i64| or_dash((partition.start_offset >= 0 && number >= 0).then_some(number));
-        [
-            topic.to_string(),
-            index.to_string(),
-            known(partition.leader_epoch.into()),
-            known(partition.start_offset),
-            known(partition.lag),
-        ]
-    });
+    let rows = starts.iter().map(
+        |(
+            TopicPartition {
+                topic,
+                partition: index,
+            },
+            partition,
+        )| {
+            let known = |number: i64| {
+                or_dash((partition.start_offset >= 0 && number >= 0).then_some(number))
+            };
+            [
+                topic.to_string(),
+                index.to_string(),
+                known(partition.leader_epoch.into()),
+                known(partition.start_offset),
+                known(partition.lag),
+            ]
+        },
+    );
     of_group(id, heads, rows, verbose)
 }
 
 /// Formats the table of `--describe --state`: a share group's coordinator, state and member count,
 /// and its epochs if `verbose`.
-pub fn state(
+pub(crate) fn state(
     group: &DescribedGroup,
     (Target { host, port }, node_id): &(Target, i32),
     verbose: bool,
@@ -68,7 +77,7 @@ pub fn state(
 
 /// Formats the table of `--describe --members`: a share group's members and their assignments, and
 /// their epochs if `verbose`.
-pub fn members(group: &DescribedGroup, verbose: bool) -> String {
+pub(crate) fn members(group: &DescribedGroup, verbose: bool) -> String {
     let heads = [
         ("CONSUMER-ID", AtLeast(15), false),
         ("HOST", AtLeast(15), false),
@@ -84,7 +93,7 @@ pub fn members(group: &DescribedGroup, verbose: bool) -> String {
                 topic
                     .partitions
                     .iter()
-                    .map(|index| (topic.topic_name.clone(), *index))
+                    .map(|index| TopicPartition::new(topic.topic_name.clone(), *index))
             })
             .collect();
         [
@@ -107,7 +116,7 @@ pub fn members(group: &DescribedGroup, verbose: bool) -> String {
 
 /// Formats the outcome of `--delete-offsets`. An error of the whole group is printed above the
 /// table, and beside every topic without an error of its own.
-pub fn deleted_offsets(topics: &[Str], answer: &DeleteShareGroupOffsetsResponse) -> String {
+pub(crate) fn deleted_offsets(topics: &[Str], answer: &DeleteShareGroupOffsetsResponse) -> String {
     let complaint = |code, message: &Option<Str>| {
         (code != 0).then(|| {
             format!(

@@ -1,5 +1,6 @@
 //! `kafka-streams-application-reset`: rewinds an application's inputs, deletes its internal topics.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Reply, Target};
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
@@ -99,7 +100,7 @@ enum Step {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let mut options = MANUAL.read(arguments, usage)?;
     options.require(&["application-id"]).map_err(usage)?;
@@ -243,7 +244,7 @@ impl Steps for ApplicationReset {
                 _ if reset.planned.is_empty() => return Ok(Next::Exit(1)),
                 NextAction::Group | NextAction::Exit => {
                     let out = &mut cx.output.stdout;
-                    for ((topic, partition), offset) in &reset.planned {
+                    for (TopicPartition { topic, partition }, offset) in &reset.planned {
                         out.push_str(&format!(
                             "Topic: {topic} Partition: {partition} Offset: {offset}\n"
                         ));

@@ -1,5 +1,6 @@
 //! One streams group as the tool knows it, and the tables of `--describe`.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::Target;
 use ottla_protocol::Str;
@@ -8,7 +9,6 @@ use ottla_protocol::messages::streams_group_describe_response::{
 };
 
 use crate::consumer_groups::plan::Offsets;
-use crate::partitions::TopicPartition;
 use crate::table::Column::{AtLeast, Fixed, Last};
 use crate::table::{of_group, or_dash};
 
@@ -22,7 +22,7 @@ const INTERNAL_ENDINGS: [&str; 4] = [
 
 /// A streams group's description and committed offsets.
 #[derive(Clone, Debug, Default)]
-pub struct Group {
+pub(crate) struct Group {
     pub described: DescribedGroup,
     /// The committed offset and leader epoch of each partition.
     pub committed: BTreeMap<TopicPartition, (i64, i32)>,
@@ -43,16 +43,16 @@ impl Group {
     }
 
     /// Returns the partitions of source topics that have a committed offset.
-    pub fn committed_inputs(&self) -> Vec<TopicPartition> {
+    pub(crate) fn committed_inputs(&self) -> Vec<TopicPartition> {
         self.committed
             .keys()
-            .filter(|(topic, _)| self.is_source(topic))
+            .filter(|TopicPartition { topic, .. }| self.is_source(topic))
             .cloned()
             .collect()
     }
 
     /// Returns the partitions that active tasks read.
-    pub fn active_partitions(&self) -> BTreeSet<TopicPartition> {
+    pub(crate) fn active_partitions(&self) -> BTreeSet<TopicPartition> {
         let mut partitions = BTreeSet::new();
         for tasks in self
             .described
@@ -69,7 +69,12 @@ impl Group {
                     .iter()
                     .chain(it.repartition_source_topics.iter().map(|topic| &topic.name))
                 {
-                    partitions.extend(tasks.partitions.iter().map(|index| (topic.clone(), *index)));
+                    partitions.extend(
+                        tasks
+                            .partitions
+                            .iter()
+                            .map(|index| TopicPartition::new(topic.clone(), *index)),
+                    );
                 }
             }
         }
@@ -79,7 +84,7 @@ impl Group {
     /// Returns the group's repartition and changelog topics that are safe to delete, and reports
     /// the others to `out`. A topic is safe only if it is named like this application's internal
     /// topics, since a topology may declare any topic internal.
-    pub fn internal_topics(&self, out: &mut String) -> Vec<Str> {
+    pub(crate) fn internal_topics(&self, out: &mut String) -> Vec<Str> {
         let id = &self.described.group_id;
         let named = self.subtopologies().flat_map(|subtopology| {
             subtopology
@@ -103,7 +108,12 @@ impl Group {
     }
 
     /// Formats the table for `--state`.
-    pub fn state(&self, Target { host, port }: &Target, node_id: i32, verbose: bool) -> String {
+    pub(crate) fn state(
+        &self,
+        Target { host, port }: &Target,
+        node_id: i32,
+        verbose: bool,
+    ) -> String {
         let group = &self.described;
         let heads = [
             ("COORDINATOR (ID)", AtLeast(25), false),
@@ -131,7 +141,7 @@ impl Group {
     }
 
     /// Formats the table for `--members`.
-    pub fn members(&self, verbose: bool) -> String {
+    pub(crate) fn members(&self, verbose: bool) -> String {
         let group = &self.described;
         let heads = [
             ("TARGET-ASSIGNMENT-EPOCH", Fixed(25), true),
@@ -170,7 +180,7 @@ impl Group {
 
     /// Formats the table of each partition's lag, counted from its start offset if nothing is
     /// committed.
-    pub fn lag(&self, starts: &Offsets, ends: &Offsets, verbose: bool) -> String {
+    pub(crate) fn lag(&self, starts: &Offsets, ends: &Offsets, verbose: bool) -> String {
         let heads = [
             ("TOPIC", AtLeast(15), false),
             ("PARTITION", Fixed(10), false),
@@ -183,8 +193,8 @@ impl Group {
             let (offset, epoch) = self.committed.get(place).copied().unzip();
             let lag = offset.or(starts.get(place).copied()).map(|from| end - from);
             [
-                place.0.to_string(),
-                place.1.to_string(),
+                place.topic.to_string(),
+                place.partition.to_string(),
                 or_dash(offset),
                 or_dash(epoch.filter(|epoch| *epoch >= 0)),
                 end.to_string(),
@@ -196,7 +206,7 @@ impl Group {
 }
 
 /// Returns whether the name has the form of an internal topic of the application `id`.
-pub fn is_internal(id: &str, name: &str) -> bool {
+pub(crate) fn is_internal(id: &str, name: &str) -> bool {
     let is_of_join = name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic");
     name.starts_with(&format!("{id}-"))
         && (is_of_join || INTERNAL_ENDINGS.iter().any(|suffix| name.ends_with(suffix)))

@@ -2,13 +2,14 @@
 //!
 //! Offsets are reset and deleted by the steps of `kafka-consumer-groups`.
 
-pub mod application_reset;
+pub(crate) mod application_reset;
 mod group;
 mod options;
 mod summary;
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_client::{Destination, Reply, Target};
@@ -66,7 +67,7 @@ enum Step {
 }
 
 /// Parses the arguments and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, options) = options::parse(arguments, environment)?;
     let named = options
         .values("delete-internal-topic")
@@ -290,7 +291,7 @@ impl StreamsGroups {
                 .filter(|partition| partition.committed_offset >= 0);
             partitions.map(|partition| {
                 (
-                    (topic.name.clone(), partition.partition_index),
+                    TopicPartition::new(topic.name.clone(), partition.partition_index),
                     (partition.committed_offset, partition.committed_leader_epoch),
                 )
             })
@@ -352,7 +353,10 @@ impl StreamsGroups {
             (_, View::Offsets) => {
                 let read = self.group.active_partitions();
                 let leaders = by_leader(metadata, |topic, index| {
-                    read.contains(&(topic.clone(), index))
+                    read.contains(&TopicPartition {
+                        topic: topic.clone(),
+                        partition: index,
+                    })
                 });
                 return leaders.map_or(NextAction::Again, |leaders| {
                     self.enter_step(Step::Lag(leaders))
@@ -377,12 +381,15 @@ impl StreamsGroups {
             return Ok(());
         };
         let existing = metadata.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .filter_map(|partition| Some((topic.name.clone()?, partition.partition_index)))
+            topic.partitions.iter().filter_map(|partition| {
+                Some(TopicPartition::new(
+                    topic.name.clone()?,
+                    partition.partition_index,
+                ))
+            })
         });
-        let mut meant = existing.filter(|place| whole.contains(&place.0) || parts.contains(place));
+        let mut meant =
+            existing.filter(|place| whole.contains(&place.topic) || parts.contains(place));
         if meant.all(|place| self.group.committed.contains_key(&place)) {
             Ok(())
         } else {

@@ -6,7 +6,7 @@ use crate::failure::Refusal;
 use crate::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, flag, value};
 use crate::{Environment, Exit};
 
-pub const MANUAL: Manual = Manual {
+pub(crate) const MANUAL: Manual = Manual {
     about: "This tool helps to list, or describe streams groups.",
     specs: &SPECS,
 };
@@ -113,7 +113,10 @@ const STATES: [&str; 6] = [
 
 /// Parses and validates the arguments of `kafka-streams-groups`. Returns the command, and the
 /// options that it was built from.
-pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command, Options), Exit> {
+pub(crate) fn parse(
+    arguments: &[String],
+    environment: &Environment,
+) -> Result<(Command, Options), Exit> {
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let options = MANUAL.read(arguments, usage)?;
     check(&options).map_err(usage)?;
@@ -133,7 +136,7 @@ pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command
 }
 
 /// Builds the output and exit code of a failed command. An invalid argument gives the usage text.
-pub fn failed(refusal: &Refusal) -> Exit {
+pub(crate) fn failed(refusal: &Refusal) -> Exit {
     if refusal.class.ends_with(".IllegalArgumentException")
         || refusal.class.starts_with("joptsimple")
     {

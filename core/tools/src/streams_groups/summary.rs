@@ -13,7 +13,7 @@ type Deletions = BTreeMap<Str, Option<Refusal>>;
 
 /// The new offsets and deletion outcomes of all groups, for printing at the end.
 #[derive(Clone, Debug, Default)]
-pub struct Summary {
+pub(crate) struct Summary {
     pub planned: BTreeMap<Str, Offsets>,
     pub groups: Deletions,
     pub internal_topics: Deletions,
@@ -22,7 +22,7 @@ pub struct Summary {
 impl Summary {
     /// Formats the final output of `--reset-offsets` or `--delete`. Other actions give an empty
     /// string.
-    pub fn text(&self, command: &Command) -> String {
+    pub(crate) fn text(&self, command: &Command) -> String {
         match command.action {
             Action::ResetOffsets => self.format_reset(command),
             Action::Delete => self.format_deletions(),

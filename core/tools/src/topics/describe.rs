@@ -34,7 +34,7 @@ const SOURCE_DEFAULT: i8 = 5;
 /// The progress of `kafka-topics --describe`, with the topics, configurations and reassignments
 /// fetched so far.
 #[derive(Clone, Debug)]
-pub struct Description {
+pub(crate) struct Description {
     names: Vec<Str>,
     limit: i32,
     stage: Stage,
@@ -86,7 +86,7 @@ struct Setting {
 
 impl Description {
     /// Starts describing these topics, with at most `limit` partitions in each response.
-    pub fn new(names: Vec<Str>, limit: i32) -> Self {
+    pub(crate) fn new(names: Vec<Str>, limit: i32) -> Self {
         Self {
             names,
             limit,
@@ -99,7 +99,7 @@ impl Description {
 
     /// Sends the next request that `kafka-topics --describe` needs: for the topics' partitions,
     /// their configs or the ongoing reassignments.
-    pub fn ask(&self, now: Instant, admin: &mut Admin) {
+    pub(crate) fn ask(&self, now: Instant, admin: &mut Admin) {
         match &self.stage {
             Stage::Partitions { cursor } => {
                 let topics = self
@@ -149,7 +149,7 @@ impl Description {
 
     /// Handles a response for `kafka-topics --describe`, which asks for partitions, configurations
     /// and reassignments in turn. Prints the topics after the last response.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         cx: &mut ToolCx<'_>,
         command: &Command,

@@ -24,7 +24,7 @@ use self::options::{Action, Command};
 use super::admin::{Admin, ClusterRequirement, Turn};
 use super::configs::resources::{TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
-use super::json_output::{listing, object, string, word};
+use super::json_output::listing;
 use super::{Environment, Exit, ToolCx, ToolEvent};
 
 /// The time-out of requests that change topics, in ms.
@@ -291,9 +291,14 @@ impl TopicsTool {
         }
 
         if self.command.is_json {
-            let topics = known.iter().map(|(name, count)| {
-                object([("topic", string(name)), ("partitions", word(count))])
-            });
+            #[derive(serde::Serialize)]
+            struct Topic<'a, Count> {
+                topic: &'a str,
+                partitions: Count,
+            }
+            let topics = known
+                .iter()
+                .map(|(topic, partitions)| Topic { topic, partitions });
             cx.output.stdout += &listing(topics);
             return Ok(Next::Exit);
         } else if known.is_empty() {

@@ -15,7 +15,7 @@ use crate::{Environment, Exit, addresses};
 
 /// The action that the command line selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     Create,
     Delete,
     Alter,
@@ -26,7 +26,7 @@ pub enum Action {
 /// A filter for `kafka-topics --describe`, such as only under-replicated partitions or only topics
 /// with config overrides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Only {
+pub(crate) enum Only {
     UnderReplicated,
     Unavailable,
     UnderMinIsr,
@@ -37,7 +37,7 @@ pub enum Only {
 
 /// The parsed command line of `kafka-topics`.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     pub action: Action,
     pub session: SessionConfig,
     /// The value of `--zookeeper`, which also selects the output of the ZooKeeper-era tool.
@@ -62,16 +62,16 @@ pub struct Command {
 
 const ABOUT: &str = "This tool helps to create, delete, describe, or change a topic.";
 
-pub const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or \
+pub(crate) const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or \
 underscore ('_') could collide. To avoid issues it is best to use either, but not both.\n";
 /// Kafka 2.0's warning when partitions are added.
-pub const KEY_WARNING: &str = "WARNING: If partitions are increased for a topic that has a key, the partition logic \
+pub(crate) const KEY_WARNING: &str = "WARNING: If partitions are increased for a topic that has a key, the partition logic \
 or ordering of the messages will be affected\n";
 /// Kafka 2.0's warning when a topic's settings are altered.
-pub const CONFIG_WARNING: &str = "WARNING: Altering topic configuration from this script has been deprecated and may \
+pub(crate) const CONFIG_WARNING: &str = "WARNING: Altering topic configuration from this script has been deprecated and may \
 be removed in future releases.\n         Going forward, please use kafka-configs.sh for this functionality\n";
 /// Kafka 2.0's note when a topic is deleted.
-pub const DELETE_NOTE: &str =
+pub(crate) const DELETE_NOTE: &str =
     "Note: This will have no impact if delete.topic.enable is not set to true.\n";
 
 static SPECS: [OptionSpec; 23] = [
@@ -185,7 +185,7 @@ const ACTIONS: [(&str, Action); 5] = [
 
 impl Command {
     /// Parses and validates the arguments.
-    pub fn parse(arguments: &[String], environment: &Environment) -> Result<Self, Exit> {
+    pub(crate) fn parse(arguments: &[String], environment: &Environment) -> Result<Self, Exit> {
         let usage = |message: String| Exit::usage(&[&SPECS, &OUTPUT], &message);
         let mut options = Options::parse(&[&SPECS, &OTHER_SPECS, &OUTPUT], arguments)
             .map_err(|error| Exit::error(&error))?;
@@ -293,7 +293,7 @@ impl Command {
     }
 
     /// Returns the topic config changes of `--alter`. A key without a value is to be unset.
-    pub fn settings(&self) -> Vec<(Str, Option<Str>)> {
+    pub(crate) fn settings(&self) -> Vec<(Str, Option<Str>)> {
         let unset = self
             .deleted_configs
             .iter()
@@ -306,7 +306,7 @@ impl Command {
     }
 
     /// Returns the message that confirms a topic's creation.
-    pub fn created(&self, name: &str) -> String {
+    pub(crate) fn created(&self, name: &str) -> String {
         if self.zookeeper.is_some() {
             format!("Created topic \"{name}\".\n")
         } else {

@@ -24,7 +24,7 @@ use super::table::tabbed;
 use super::{Environment, Exit, Output, ToolCx};
 
 /// Parses the arguments of `kafka-transactions` and starts the tool.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     if arguments
         .first()
         .is_some_and(|first| first == "-v" || first == "--version")

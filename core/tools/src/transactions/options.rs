@@ -40,7 +40,7 @@ const fn command(
     }
 }
 
-pub static GRAMMAR: Grammar = Grammar {
+pub(crate) static GRAMMAR: Grammar = Grammar {
     name: "kafka-transactions.sh",
     about: "Shows transactions and their producers, and finds and aborts transactions that hang.",
     options: &[

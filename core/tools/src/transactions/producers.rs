@@ -28,7 +28,7 @@ const MINUTE_MS: i64 = 60_000;
 /// The state of a running `kafka-transactions` command that works on partitions' producers:
 /// `describe-producers`, `find-hanging` or `abort`.
 #[derive(Clone, Debug)]
-pub struct Producers {
+pub(crate) struct Producers {
     goal: Goal,
     topic: Option<Str>,
     partition: Option<i32>,
@@ -65,7 +65,7 @@ enum Stage {
 impl Producers {
     /// Prepares the `describe-producers`, `abort` or `find-hanging` subcommand of
     /// `kafka-transactions`. The error says which options are missing.
-    pub fn new(command: &str, options: &Options) -> Result<Self, &'static str> {
+    pub(crate) fn new(command: &str, options: &Options) -> Result<Self, &'static str> {
         let long = |name| options.number::<i64>(name).ok().flatten();
         let int = |name| options.number::<i32>(name).ok().flatten();
         let topic = options.value("topic").map(Str::from);

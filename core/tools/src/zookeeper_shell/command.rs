@@ -7,7 +7,7 @@ use super::quota::Quota;
 use super::root::Root;
 use crate::Output;
 
-pub const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 ZooKeeper -server host:port cmd args
 \taddauth scheme auth
 \tconfig [-s]
@@ -28,7 +28,7 @@ ZooKeeper -server host:port cmd args
 \tsync path
 \tquit
 ";
-pub const NO_NODE: i32 = -101;
+pub(crate) const NO_NODE: i32 = -101;
 /// Error codes, each with the message printed before the path.
 const ERRORS: [(i32, &str); 8] = [
     (NO_NODE, "Node does not exist: "),
@@ -62,7 +62,7 @@ const UNBUILT: [&str; 9] = [
 /// A running `zookeeper-shell` command, such as `ls` or `deleteall`, which may take several
 /// requests.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(crate) struct Command {
     root: Root,
     /// The path in the last request.
     path: String,
@@ -107,7 +107,7 @@ enum Kind {
 
 /// How a command continues after a response.
 #[derive(Debug)]
-pub enum Next {
+pub(crate) enum Next {
     Ask(Writer),
     Done,
     /// The command failed with this message.
@@ -116,7 +116,7 @@ pub enum Next {
 
 impl Command {
     /// Parses a command and builds its first request. The error is a message for the user.
-    pub fn parse(root: &Root, words: &[String]) -> Result<(Self, Writer), String> {
+    pub(crate) fn parse(root: &Root, words: &[String]) -> Result<(Self, Writer), String> {
         let (name, rest) = words.split_first().ok_or(HELP)?;
         if UNBUILT.contains(&name.as_str()) {
             return Err(unsupported_command_message(name));
@@ -281,13 +281,13 @@ impl Command {
     }
 
     /// Returns the znode path of this command's most recent request.
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
     /// Handles ZooKeeper's response to the shell command's last request, and returns what the shell
     /// should do next.
-    pub fn answered(&mut self, error: i32, body: &[u8], output: &mut Output) -> Next {
+    pub(crate) fn answered(&mut self, error: i32, body: &[u8], output: &mut Output) -> Next {
         self.read(error, body, output)
             .unwrap_or_else(|Malformed| Next::Failed("the answer cannot be read".to_owned()))
     }
@@ -377,7 +377,7 @@ impl Command {
 }
 
 /// Returns the message for a server's error code.
-pub fn refusal(error: i32, path: &str) -> String {
+pub(crate) fn refusal(error: i32, path: &str) -> String {
     match ERRORS.iter().find(|(code, _)| *code == error) {
         Some((_, said)) => format!("{said}{path}"),
         None => format!("KeeperErrorCode = {error} for {path}"),
@@ -424,12 +424,12 @@ fn acl_entry(reader: &mut Reader<'_>) -> Result<String, Malformed> {
 }
 
 /// Returns the path of the child `name` of the znode at `path`.
-pub fn below(path: &str, name: &str) -> String {
+pub(crate) fn below(path: &str, name: &str) -> String {
     format!("{}/{name}", if path == "/" { "" } else { path })
 }
 
 /// Decodes the names of a znode's children, and sorts them.
-pub fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
+pub(crate) fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
     let mut names = reader.vector(|reader| reader.string().map(str::to_owned))?;
     names.sort_unstable();
     Ok(names)
@@ -456,63 +456,11 @@ fn stat(reader: &mut Reader<'_>) -> Result<String, Malformed> {
 
 /// Formats a time as Java prints a `Date` in UTC.
 fn date(ms: i64) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-
-    let seconds = ms.div_euclid(1_000);
-    let days = seconds.div_euclid(86_400);
-    let second = seconds.rem_euclid(86_400);
-    let mut year = 1970;
-    let mut day = days;
-    let mut month = 0;
-    let is_leap = |year: i64| (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
-    while day >= 365 + i64::from(is_leap(year)) {
-        day -= 365 + i64::from(is_leap(year));
-        year += 1;
-    }
-
-    let lengths = [
-        31,
-        28 + i64::from(is_leap(year)),
-        31,
-        30,
-        31,
-        30,
-        31,
-        31,
-        30,
-        31,
-        30,
-        31,
-    ];
-    for length in lengths {
-        if day < length {
-            break;
-        }
-        day -= length;
-        month += 1;
-    }
-
-    let name = |names: &[&'static str], at: i64| {
-        usize::try_from(at)
-            .ok()
-            .and_then(|at| names.get(at).copied())
-    };
-    format!(
-        "{} {} {:02} {:02}:{:02}:{:02} UTC {year}",
-        name(&DAYS, days.rem_euclid(7)).unwrap_or_default(),
-        name(&MONTHS, month).unwrap_or_default(),
-        day + 1,
-        second / 3_600,
-        second / 60 % 60,
-        second % 60
-    )
+    ottla_base::time_pattern::format_utc("EEE MMM dd HH:mm:ss zzz yyyy", ms)
 }
 
 /// Splits a line at whitespace, except inside quotes.
-pub fn words(line: &str) -> Vec<String> {
+pub(crate) fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {

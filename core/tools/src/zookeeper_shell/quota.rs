@@ -24,7 +24,7 @@ const NO_LIMIT: i64 = -1;
 
 /// A running `setquota`, `listquota` or `delquota`.
 #[derive(Clone, Debug)]
-pub struct Quota {
+pub(crate) struct Quota {
     /// The znode that the quota is about.
     path: String,
     action: Action,
@@ -65,7 +65,11 @@ struct QuotaValues(BTreeMap<String, i64>);
 impl Quota {
     /// Parses `setquota`, `delquota` or `listquota`, and returns the command's state with its first
     /// ZooKeeper request, encoded. The error is a message for the user.
-    pub fn parse(root: &Root, name: &str, words: &[String]) -> Result<(Self, Writer), String> {
+    pub(crate) fn parse(
+        root: &Root,
+        name: &str,
+        words: &[String],
+    ) -> Result<(Self, Writer), String> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let limit = |word: &str| {
             OPTIONS
@@ -115,7 +119,7 @@ impl Quota {
     }
 
     /// Returns the path of the znode that the quota applies to.
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
@@ -147,7 +151,7 @@ impl Quota {
 
     /// Handles ZooKeeper's response to the quota command's latest request. Returns the next request
     /// to send, or whether the command has succeeded or failed.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         root: &Root,
         error: i32,

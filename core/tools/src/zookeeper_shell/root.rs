@@ -9,17 +9,17 @@ use super::XID;
 /// The chroot path of a ZooKeeper connection string, `host:port/chroot`, or an empty string if it
 /// has none. The client prepends it to each path, since the server knows nothing of it.
 #[derive(Clone, Debug, Default)]
-pub struct Root(String);
+pub(crate) struct Root(String);
 
 impl Root {
     /// Reads the chroot from a ZooKeeper connection string such as `host:2181/kafka`. It is empty
     /// if the string has none.
-    pub fn of(connect: &str) -> Self {
+    pub(crate) fn of(connect: &str) -> Self {
         Self(chroot(connect).unwrap_or_default().to_owned())
     }
 
     /// Strips the chroot prefix from a path that the ZooKeeper server returned.
-    pub fn shown<'a>(&self, path: &'a str) -> &'a str {
+    pub(crate) fn shown<'a>(&self, path: &'a str) -> &'a str {
         match path.strip_prefix(&self.0).unwrap_or(path) {
             "" => "/",
             below => below,
@@ -28,7 +28,7 @@ impl Root {
 
     /// Starts encoding a ZooKeeper request with the opcode `op`. Writes the header, and `path`
     /// prefixed with this chroot. The caller appends the remaining fields.
-    pub fn asking(&self, op: i32, path: &str) -> Writer {
+    pub(crate) fn asking(&self, op: i32, path: &str) -> Writer {
         let below = if path == "/" && !self.0.is_empty() {
             ""
         } else {
@@ -40,7 +40,7 @@ impl Root {
     }
 
     /// Encodes a ZooKeeper read request with the opcode `op` for `path`, without setting a watch.
-    pub fn unwatched(&self, op: i32, path: &str) -> Writer {
+    pub(crate) fn unwatched(&self, op: i32, path: &str) -> Writer {
         let mut frame = self.asking(op, path);
         frame.boolean(false);
         frame
@@ -48,12 +48,12 @@ impl Root {
 
     /// Encodes a ZooKeeper `getChildren2` request, which lists a znode's children and its `Stat`.
     /// It sets no watch.
-    pub fn list(&self, path: &str) -> Writer {
+    pub(crate) fn list(&self, path: &str) -> Writer {
         self.unwatched(op::GET_CHILDREN2, path)
     }
 
     /// Builds a request that creates a persistent znode with an open ACL.
-    pub fn create(&self, path: &str, data: Option<&str>) -> Writer {
+    pub(crate) fn create(&self, path: &str, data: Option<&str>) -> Writer {
         const ALL_PERMISSIONS: i32 = 31;
         let mut frame = self.asking(op::CREATE, path);
         frame.buffer(data.map(str::as_bytes));
@@ -67,14 +67,14 @@ impl Root {
     }
 
     /// Builds the request that sets a znode's data.
-    pub fn set(&self, path: &str, data: &str, version: i32) -> Writer {
+    pub(crate) fn set(&self, path: &str, data: &str, version: i32) -> Writer {
         let mut frame = self.asking(op::SET_DATA, path);
         frame.buffer(Some(data.as_bytes())).int(version);
         frame
     }
 
     /// Builds the request that deletes a znode.
-    pub fn delete(&self, path: &str, version: i32) -> Writer {
+    pub(crate) fn delete(&self, path: &str, version: i32) -> Writer {
         let mut frame = self.asking(op::DELETE, path);
         frame.int(version);
         frame

@@ -130,7 +130,7 @@ impl<T> Classes<T> {
     /// Suggests the class closest to a misspelt name or alias.
     pub(crate) fn nearest(&self, name: &str) -> Option<&str> {
         let simple = aliases(name)[0];
-        let nearest = ottla_auth::spelling::nearest(
+        let nearest = ottla_text::spelling::nearest(
             simple,
             self.0.iter().flat_map(|entry| aliases(&entry.class)),
         );

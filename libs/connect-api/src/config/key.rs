@@ -322,7 +322,7 @@ impl ConfigKey {
             _ if self.kind == ConfigType::Password => Some(HIDDEN.to_owned()),
             ParsedValue::Boolean(flag) => Some(flag.to_string()),
             ParsedValue::Integer(number) => Some(number.to_string()),
-            ParsedValue::Double(number) => Some(ottla_schema::java::double(number)),
+            ParsedValue::Double(number) => Some(ottla_formats::java::double(number)),
             ParsedValue::Text(text) => Some(text),
             ParsedValue::List(items) => Some(items.join(",")),
         });

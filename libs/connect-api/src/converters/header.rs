@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
-use ottla_schema::{MAX_VALUE_DEPTH, Type, decimal, java};
+use ottla_formats::{MAX_VALUE_DEPTH, Type, decimal, java};
 
 use crate::{ConfigDef, Converter, ConverterPlugin, Result, Schema, SchemaAndValue, Value};
 

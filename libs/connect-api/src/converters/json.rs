@@ -1,9 +1,9 @@
 //! Kafka's `JsonConverter`: JSON alone, or in an envelope with its schema.
 
 use bytes::Bytes;
-use ottla_schema::DataError;
-use ottla_schema::cache::Cache;
-use ottla_schema::json::{Json, Mapping, Reader, Token, Writer};
+use ottla_formats::DataError;
+use ottla_formats::cache::Cache;
+use ottla_formats::json::{Json, Mapping, Reader, Token, Writer};
 
 use super::{common_keys, suggest_converter};
 use crate::{Config, ConfigKey, Converter, ConverterPlugin, Error, Result, Schema, SchemaAndValue};

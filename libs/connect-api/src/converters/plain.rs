@@ -1,7 +1,7 @@
 //! Kafka's converters of one primitive type: bytes, numbers and booleans.
 
 use bytes::Bytes;
-use ottla_schema::Type;
+use ottla_formats::Type;
 
 use super::{common_keys, suggest_converter};
 use crate::{Converter, ConverterPlugin, Error, Result, Schema, SchemaAndValue, Value};

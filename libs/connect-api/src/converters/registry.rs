@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_schema::codec::Options;
-use ottla_schema::registry::{
+use ottla_formats::codec::Options;
+use ottla_formats::registry::{
     self, Deserializer, ErrorKind, HttpRegistry, Keys, Serializer, Settings,
 };
-use ottla_schema::{Format, wire};
+use ottla_formats::{Format, wire};
 
 use super::{common_keys, registry_class, suggest_converter};
 use crate::{

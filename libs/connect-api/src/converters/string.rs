@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
-use ottla_schema::java;
+use ottla_formats::java;
 
 use super::common_keys;
 use crate::{ConfigKey, Converter, ConverterPlugin, Error, Result, Schema, SchemaAndValue, Value};

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ottla_schema::java;
+use ottla_formats::java;
 
 use super::file_error;
 use crate::{

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ottla_link::panics::{contain, failpoint};
+use ottla_process::panics::{contain, failpoint};
 
 use super::instance::HostedJob;
 use super::{Command, Event, InstanceId, Start};

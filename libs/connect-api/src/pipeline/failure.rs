@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::backoff::Backoff;
-use ottla_schema::java::quoted;
-use ottla_schema::json::Json;
+use ottla_formats::java::quoted;
+use ottla_formats::json::Json;
 use serde::{Deserialize, Serialize};
 
 use crate::catalogue::common::DEAD_LETTER_TOPIC;

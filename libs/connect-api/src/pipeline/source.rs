@@ -4,7 +4,7 @@ use std::collections::{HashSet, VecDeque};
 use std::mem::take;
 
 use bytes::Bytes;
-use ottla_schema::java;
+use ottla_formats::java;
 
 use super::failure::{Failure, Policy, RecordLocation, RetryState};
 use super::steps::Chain;

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
-use ottla_schema::{Type, decimal};
+use ottla_formats::{Type, decimal};
 
 use crate::host::ConsumedRecord;
 use crate::record::EarlyOutcome;

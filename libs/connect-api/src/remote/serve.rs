@@ -11,7 +11,7 @@ use std::{env, fs, thread};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_base::tree::IntoTree as _;
-use ottla_link::panics::contain;
+use ottla_process::panics::contain;
 use serde::Serialize;
 
 use super::calls::{Call, Class, Described, PluginKind, Reply, Report};

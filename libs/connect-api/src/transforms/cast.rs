@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_schema::bigdecimal::num_bigint::Sign;
-use ottla_schema::{BigDecimal, Field, Type, java};
+use ottla_formats::bigdecimal::num_bigint::Sign;
+use ottla_formats::{BigDecimal, Field, Type, java};
 
 use super::PartTransform;
 use super::fields::{

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_schema::{DataError, Field, java};
+use ottla_formats::{DataError, Field, java};
 
 use crate::{Config, ConfigKey, Error, Result, Schema, SchemaAndValue, Value};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_schema::{Type, java};
+use ottla_formats::{Type, java};
 
 use super::PartTransform;
 use super::fields::{NullReplacement, SchemaCache, derive_struct_schema, require_map};

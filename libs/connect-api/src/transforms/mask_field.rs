@@ -1,6 +1,6 @@
 //! `MaskField`: replaces fields with their type's zero value, or with a configured replacement.
 
-use ottla_schema::{BigDecimal, decimal, java};
+use ottla_formats::{BigDecimal, decimal, java};
 
 use super::PartTransform;
 use super::cast::{cast, from_integer};

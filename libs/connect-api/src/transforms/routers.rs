@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_formats::time_pattern::{TimePattern, Zone};
 use ottla_pattern::JavaPattern;
-use ottla_schema::time_pattern::{TimePattern, Zone};
 
 use super::timestamp_converter::{format_key, time_pattern};
 use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Transform};

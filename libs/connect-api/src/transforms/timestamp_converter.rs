@@ -1,7 +1,7 @@
 //! `TimestampConverter`: converts between strings, Unix times, `Date`, `Time` and `Timestamp`.
 
-use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
-use ottla_schema::{Field, Logical, Type, java};
+use ottla_formats::time_pattern::{Dialect, TimePattern, Zone};
+use ottla_formats::{Field, Logical, Type, java};
 
 use super::PartTransform;
 use super::fields::{

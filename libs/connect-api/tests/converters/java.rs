@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_connect_api::{Catalogue, Schema, SchemaAndValue, Value};
-use ottla_schema::java;
-use ottla_schema::json::{Json, Mapping};
+use ottla_formats::java;
+use ottla_formats::json::{Json, Mapping};
 use ottla_tests::{program, recorded};
 
 use crate::converters::converter;

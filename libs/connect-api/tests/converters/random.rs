@@ -1,7 +1,7 @@
 //! Seeded schemas and values.
 
 use ottla_base::rng::Rng;
-use ottla_schema::{Logical, Schema, Type, Value, decimal, java};
+use ottla_formats::{Logical, Schema, Type, Value, decimal, java};
 
 pub struct Random {
     rng: Rng,

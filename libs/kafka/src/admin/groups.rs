@@ -174,9 +174,7 @@ impl Admin {
                     .then(|| assigned_partitions(&member.member_assignment));
                 let partitions = partitions.into_iter().flatten();
                 MemberDescription {
-                    assignment: partitions
-                        .map(|(topic, partition)| TopicPartition { topic, partition })
-                        .collect(),
+                    assignment: partitions.collect(),
                     member_id: member.member_id.into(),
                     instance_id: member.group_instance_id.map(String::from),
                     client_id: member.client_id.into(),

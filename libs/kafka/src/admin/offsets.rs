@@ -6,7 +6,7 @@ use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_client::Destination;
-use ottla_link::tasks::BoxFuture;
+use ottla_process::tasks::BoxFuture;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

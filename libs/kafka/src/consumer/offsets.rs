@@ -6,7 +6,7 @@ use std::ops::Range;
 use ottla_client::consumer::{self, CommitId};
 use ottla_protocol::ErrorCode;
 
-use super::{Consumer, not_assigned_error, to_partition_pair};
+use super::{Consumer, not_assigned_error};
 use crate::admin::{ListedOffset, OffsetSpec};
 use crate::worker::timeout_error;
 use crate::{Admin, CommittedOffset, Error, GroupOffsets, TopicPartition};
@@ -46,7 +46,7 @@ impl Consumer {
 
         let offsets = offsets
             .iter()
-            .map(|(partition, at)| (to_partition_pair(partition), at.clone()))
+            .map(|(partition, at)| (partition.clone(), at.clone()))
             .collect();
         let give_up = self.call_deadline();
         self.commit_with(|consumer| consumer.commit_offsets(offsets, give_up))
@@ -98,7 +98,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Invalid`] if the partition is not assigned, or has no offset to begin at.
     pub async fn position(&self, partition: &TopicPartition) -> Result<i64, Error> {
-        let place = to_partition_pair(partition);
+        let place = partition.clone();
         self.within_api_timeout(
             &format!("the position of {partition} is not known"),
             |reading| {
@@ -126,7 +126,7 @@ impl Consumer {
     /// request.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         self.worker
-            .with_client(|reading, _| reading.consumer.lag(&to_partition_pair(partition)))
+            .with_client(|reading, _| reading.consumer.lag(partition))
             .ok()?
     }
 
@@ -150,7 +150,7 @@ impl Consumer {
     /// fetched since the last call.
     #[doc(hidden)]
     pub fn take_compacted(&mut self, partition: &TopicPartition) -> bool {
-        let place = to_partition_pair(partition);
+        let place = partition.clone();
         matches!(
             self.worker
                 .with_client(|reading, _| reading.consumer.take_compacted_end(&place)),

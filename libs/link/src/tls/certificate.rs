@@ -10,12 +10,12 @@ use super::signature::{Algorithm, PublicKey};
 const KEY_USAGE: &str = "2.5.29.15";
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";
 const BASIC_CONSTRAINTS: &str = "2.5.29.19";
-pub const NAME_CONSTRAINTS: &str = "2.5.29.30";
-pub const POLICIES: &str = "2.5.29.32";
-pub const POLICY_MAPPINGS: &str = "2.5.29.33";
-pub const POLICY_CONSTRAINTS: &str = "2.5.29.36";
+pub(crate) const NAME_CONSTRAINTS: &str = "2.5.29.30";
+pub(crate) const POLICIES: &str = "2.5.29.32";
+pub(crate) const POLICY_MAPPINGS: &str = "2.5.29.33";
+pub(crate) const POLICY_CONSTRAINTS: &str = "2.5.29.36";
 const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
-pub const INHIBIT_ANY_POLICY: &str = "2.5.29.54";
+pub(crate) const INHIBIT_ANY_POLICY: &str = "2.5.29.54";
 const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 /// The extensions that may be critical.
 const HEEDED: [&str; 10] = [
@@ -35,7 +35,7 @@ const EXTENSIONS_MAX: usize = 100;
 
 /// A certificate that is parsed but not validated.
 #[derive(Clone, Debug)]
-pub struct Certificate {
+pub(crate) struct Certificate {
     pub der: Vec<u8>,
     pub subject: Name,
     pub issuer: Name,
@@ -53,7 +53,7 @@ pub struct Certificate {
 
 /// The use of a certificate in TLS: to authenticate a client or a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     Client,
     Server,
 }
@@ -72,7 +72,7 @@ struct Time([i64; 6]);
 
 impl Certificate {
     /// Parses a certificate. Trailing bytes are ignored: OpenSSL's `TRUSTED CERTIFICATE` has some.
-    pub fn parse(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let der = Der(bytes).whole()?;
         let mut outer = Der(der).take(SEQUENCE)?;
         let signed = outer.whole()?;
@@ -112,13 +112,13 @@ impl Certificate {
     }
 
     /// Tells whether the certificate's subject equals its issuer. The signature is not checked.
-    pub fn is_self_issued(&self) -> bool {
+    pub(crate) fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
 
     /// Tells whether this certificate's signature was made with the key of `issuer`. Returns `None`
     /// if the key or algorithm is unsupported.
-    pub fn is_signed_by(&self, issuer: &Self) -> Option<bool> {
+    pub(crate) fn is_signed_by(&self, issuer: &Self) -> Option<bool> {
         Some(issuer.key.as_ref().ok()?.has_signed(
             *self.algorithm.as_ref().ok()?,
             &self.signed,
@@ -127,21 +127,21 @@ impl Certificate {
     }
 
     /// Returns the public key, or a message that says why it cannot be used.
-    pub fn usable_key(&self) -> Result<&PublicKey, String> {
+    pub(crate) fn usable_key(&self) -> Result<&PublicKey, String> {
         self.key.as_ref().map_err(|cause| {
             format!("{self} has a key that is {cause}: replace it with one of keytool -genkeypair -keyalg EC")
         })
     }
 
     /// Refuses a signature that is weak or unknown.
-    pub fn check_algorithm(&self) -> Result<(), String> {
+    pub(crate) fn check_algorithm(&self) -> Result<(), String> {
         self.algorithm.clone().and_then(Algorithm::sound).map(drop).map_err(|cause| {
             format!("{self} is signed with {cause}: have it signed again, as by openssl x509 -req -sha256")
         })
     }
 
     /// Checks that `now`, in seconds since the epoch, is within the validity period.
-    pub fn check_validity(&self, now: i64) -> Result<(), String> {
+    pub(crate) fn check_validity(&self, now: i64) -> Result<(), String> {
         match now {
             _ if now < self.not_before.seconds() => {
                 Err(format!("{self} is not valid before {}", self.not_before))
@@ -154,7 +154,7 @@ impl Certificate {
     }
 
     /// Fails if the certificate has a critical extension that is not understood.
-    pub fn check_critical_extensions(&self) -> Result<(), String> {
+    pub(crate) fn check_critical_extensions(&self) -> Result<(), String> {
         let is_unknown =
             |extension: &&Extension| extension.is_critical && !HEEDED.contains(&&*extension.oid);
         match self.extensions.iter().find(is_unknown) {
@@ -167,7 +167,7 @@ impl Certificate {
 
     /// Tells whether this is a CA certificate. An X.509 version 1 certificate has no CA flag, and
     /// counts as a CA if it is self-issued.
-    pub fn is_authority(&self) -> bool {
+    pub(crate) fn is_authority(&self) -> bool {
         let flag = self
             .extension_sequence(BASIC_CONSTRAINTS)
             .and_then(|mut constraints| constraints.take(BOOLEAN));
@@ -178,7 +178,7 @@ impl Certificate {
     /// Checks that this certificate may act as a CA and sign other certificates. An X.509 version 1
     /// certificate has no CA flag, so it can qualify only if it is in the trust store
     /// (`is_trusted`).
-    pub fn check_authority(&self, is_trusted: bool) -> Result<(), String> {
+    pub(crate) fn check_authority(&self, is_trusted: bool) -> Result<(), String> {
         const CERTIFICATE_SIGNING: u8 = 0x04;
         if !self.is_authority() || (self.is_version_1 && !is_trusted) {
             return Err(format!(
@@ -196,7 +196,7 @@ impl Certificate {
     }
 
     /// Returns how many intermediate CAs may follow this one (`pathlen`).
-    pub fn path_length_max(&self) -> Option<u32> {
+    pub(crate) fn path_length_max(&self) -> Option<u32> {
         let mut constraints = self.extension_sequence(BASIC_CONSTRAINTS)?;
         constraints.take(BOOLEAN);
         constraints.number()
@@ -204,7 +204,7 @@ impl Certificate {
 
     /// Checks that the certificate's key usage extensions allow it to identify a TLS client or
     /// server, as `role` says. It applies Java's rules.
-    pub fn check_role(&self, role: Role) -> Result<(), String> {
+    pub(crate) fn check_role(&self, role: Role) -> Result<(), String> {
         const DIGITAL_SIGNATURE: u8 = 0x80;
         const ANY_USAGE: &str = "2.5.29.37.0";
         // Netscape's and Microsoft's "server gated cryptography" count as serverAuth.
@@ -243,7 +243,7 @@ impl Certificate {
 
     /// Returns the tag and contents of each subject alternative name, or `None` if they are
     /// malformed.
-    pub fn alternative_names(&self) -> Option<Vec<(u8, Der<'_>)>> {
+    pub(crate) fn alternative_names(&self) -> Option<Vec<(u8, Der<'_>)>> {
         match self.extension(ALTERNATIVE_NAMES) {
             Some(mut value) => value.take(SEQUENCE)?.each(Der::any),
             None => Some(Vec::new()),
@@ -251,7 +251,7 @@ impl Certificate {
     }
 
     /// Returns its DNS names, or the common name if it has none.
-    pub fn host_names(&self) -> Vec<String> {
+    pub(crate) fn host_names(&self) -> Vec<String> {
         let Some(names) = self.alternative_names() else {
             return Vec::new();
         };
@@ -272,7 +272,7 @@ impl Certificate {
     }
 
     /// Returns the DER value of the X.509 extension with this OID, if the certificate has one.
-    pub fn extension(&self, oid: &str) -> Option<Der<'_>> {
+    pub(crate) fn extension(&self, oid: &str) -> Option<Der<'_>> {
         self.extensions
             .iter()
             .find(|extension| extension.oid == oid)

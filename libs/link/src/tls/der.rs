@@ -1,17 +1,17 @@
 //! A reader for the DER in certificates and key stores. It also reads the BER that Bouncy Castle
 //! writes: indefinite lengths, and octet strings in pieces.
 
-pub const BOOLEAN: u8 = 0x01;
-pub const INTEGER: u8 = 0x02;
-pub const BIT_STRING: u8 = 0x03;
-pub const OCTET_STRING: u8 = 0x04;
-pub const OID: u8 = 0x06;
-pub const SEQUENCE: u8 = 0x30;
-pub const SET: u8 = 0x31;
+pub(crate) const BOOLEAN: u8 = 0x01;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const OID: u8 = 0x06;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const SET: u8 = 0x31;
 /// `[0] EXPLICIT`
-pub const FIRST: u8 = 0xa0;
+pub(crate) const FIRST: u8 = 0xa0;
 /// `[1] EXPLICIT`
-pub const SECOND: u8 = 0xa1;
+pub(crate) const SECOND: u8 = 0xa1;
 /// The bit of a tag that says that its contents are values again.
 const CONSTRUCTED: u8 = 0x20;
 /// How deep an octet string may be made of others.
@@ -19,12 +19,12 @@ const NESTING_MAX: usize = 8;
 
 /// A cursor over DER values that are not read yet.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Der<'a>(pub &'a [u8]);
+pub(crate) struct Der<'a>(pub &'a [u8]);
 
 impl<'a> Der<'a> {
     /// Reads the next ASN.1 value, whatever its type. Returns its tag and a reader over its
     /// contents.
-    pub fn any(&mut self) -> Option<(u8, Self)> {
+    pub(crate) fn any(&mut self) -> Option<(u8, Self)> {
         let (tag, length, rest) = header(self.0)?;
         let (contents, rest) = match length {
             Some(length) => rest.split_at_checked(length)?,
@@ -35,25 +35,25 @@ impl<'a> Der<'a> {
     }
 
     /// Reads the contents of the next value, if it has this tag. If not, nothing is read.
-    pub fn take(&mut self, tag: u8) -> Option<Self> {
+    pub(crate) fn take(&mut self, tag: u8) -> Option<Self> {
         self.0.first().filter(|first| **first == tag)?;
         self.any().map(|(_, contents)| contents)
     }
 
     /// Reads the next value, and returns its whole encoding, including the tag and length.
-    pub fn whole(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn whole(&mut self) -> Option<&'a [u8]> {
         let all = self.0;
         self.any()?;
         all.get(..all.len() - self.0.len())
     }
 
     /// Iterates over the tag and contents of each value that is left.
-    pub fn all(mut self) -> impl Iterator<Item = (u8, Self)> {
+    pub(crate) fn all(mut self) -> impl Iterator<Item = (u8, Self)> {
         std::iter::from_fn(move || self.any())
     }
 
     /// Reads the bytes of an octet string, whatever its tag.
-    pub fn octets(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn octets(&mut self) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         self.append_octets(&mut bytes, NESTING_MAX).map(|()| bytes)
     }
@@ -73,13 +73,13 @@ impl<'a> Der<'a> {
     }
 
     /// Reads a DER integer of any size, and returns its big-endian bytes without leading zeros.
-    pub fn magnitude(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn magnitude(&mut self) -> Option<&'a [u8]> {
         self.take(INTEGER)
             .map(|integer| without_leading_zeros(integer.0))
     }
 
     /// Reads an `INTEGER` as unsigned; `None` if the next value is not one or exceeds `u32`.
-    pub fn number(&mut self) -> Option<u32> {
+    pub(crate) fn number(&mut self) -> Option<u32> {
         let bytes = self.take(INTEGER)?.0.iter();
         bytes.copied().try_fold(0_u32, |number, byte| {
             Some(number.checked_mul(256)? | u32::from(byte))
@@ -87,7 +87,7 @@ impl<'a> Der<'a> {
     }
 
     /// Reads an ASN.1 object identifier, and returns it in dotted form, such as `2.5.4.3`.
-    pub fn oid(&mut self) -> Option<String> {
+    pub(crate) fn oid(&mut self) -> Option<String> {
         let mut arcs = Vec::new();
         let mut arc = 0_u128;
         for byte in self.take(OID)?.0 {
@@ -105,24 +105,27 @@ impl<'a> Der<'a> {
     }
 
     /// Reads a sequence that begins with an object identifier. Returns the identifier and the rest.
-    pub fn identified(&mut self) -> Option<(String, Self)> {
+    pub(crate) fn identified(&mut self) -> Option<(String, Self)> {
         let mut sequence = self.take(SEQUENCE)?;
         Some((sequence.oid()?, sequence))
     }
 
     /// Applies `read` to each remaining value. Returns `None` if it fails for one.
-    pub fn each<T>(mut self, mut read: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    pub(crate) fn each<T>(
+        mut self,
+        mut read: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
         std::iter::from_fn(|| (!self.0.is_empty()).then(|| read(&mut self))).collect()
     }
 
     /// Reads an ASN.1 `BIT STRING` as bytes. Returns `None` if the next value is of another type,
     /// or its length is not a multiple of eight bits.
-    pub fn bits(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn bits(&mut self) -> Option<&'a [u8]> {
         self.take(BIT_STRING)?.0.strip_prefix(&[0])
     }
 }
 
-pub fn without_leading_zeros(bytes: &[u8]) -> &[u8] {
+pub(crate) fn without_leading_zeros(bytes: &[u8]) -> &[u8] {
     &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..]
 }
 

@@ -5,7 +5,7 @@ use sha2::Digest as _;
 
 /// A hash algorithm used in certificates and key stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hash {
+pub(crate) enum Hash {
     Md5,
     Sha1,
     Sha224,
@@ -41,7 +41,7 @@ pub(super) use with_digest;
 
 impl Hash {
     /// Looks up a hash by its object identifier, or by that of its HMAC.
-    pub fn of_oid(oid: &str) -> Option<Self> {
+    pub(crate) fn of_oid(oid: &str) -> Option<Self> {
         Some(match oid {
             "1.2.840.113549.2.5" | "1.2.840.113549.2.6" => Self::Md5,
             "1.3.14.3.2.26" | "1.2.840.113549.2.7" => Self::Sha1,
@@ -60,33 +60,33 @@ impl Hash {
     }
 
     /// Returns the length of this hash function's digest, in bytes.
-    pub fn output_bytes(self) -> usize {
+    pub(crate) fn output_bytes(self) -> usize {
         with_digest!(self, D => D::output_size())
     }
 
     /// Returns the hash algorithm's input block size in bytes, such as 64 for SHA-256.
-    pub fn block_bytes(self) -> usize {
+    pub(crate) fn block_bytes(self) -> usize {
         with_digest!(self, D => <D as hmac::digest::common::BlockSizeUser>::block_size())
     }
 
-    pub fn digest(self, bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn digest(self, bytes: &[u8]) -> Vec<u8> {
         with_digest!(self, D => D::digest(bytes).to_vec())
     }
 
     /// Hashes the bytes, and then each digest again, `rounds` times in all.
-    pub fn iterated(self, bytes: &[u8], rounds: u32) -> Vec<u8> {
+    pub(crate) fn iterated(self, bytes: &[u8], rounds: u32) -> Vec<u8> {
         (1..rounds).fold(self.digest(bytes), |last, _| self.digest(&last))
     }
 
     /// Returns whether `tag` is the HMAC of `bytes` under `key`, comparing in constant time.
-    pub fn is_hmac(self, key: &[u8], bytes: &[u8], tag: &[u8]) -> bool {
+    pub(crate) fn is_hmac(self, key: &[u8], bytes: &[u8], tag: &[u8]) -> bool {
         with_digest!(self, D => {
             SimpleHmac::<D>::new_from_slice(key).is_ok_and(|mac| mac.chain_update(bytes).verify_slice(tag).is_ok())
         })
     }
 
     /// Derives a key of `length` bytes from a password by PBKDF2, using the HMAC of this hash.
-    pub fn pbkdf2(
+    pub(crate) fn pbkdf2(
         self,
         password: &[u8],
         salt: &[u8],

@@ -8,11 +8,11 @@ use super::certificate::Certificate;
 use super::name::quoted;
 
 /// Tags of alternative names.
-pub const DNS_NAME: u8 = 0x82;
-pub const IP_ADDRESS: u8 = 0x87;
+pub(crate) const DNS_NAME: u8 = 0x82;
+pub(crate) const IP_ADDRESS: u8 = 0x87;
 
 /// Checks that the certificate is valid for the host name or IP address.
-pub fn check(certificate: &Certificate, host: &ServerName<'_>) -> Result<(), String> {
+pub(crate) fn check(certificate: &Certificate, host: &ServerName<'_>) -> Result<(), String> {
     let alternatives = certificate
         .alternative_names()
         .unwrap_or_default()
@@ -40,7 +40,7 @@ pub fn check(certificate: &Certificate, host: &ServerName<'_>) -> Result<(), Str
 }
 
 /// Converts 4 bytes to an IPv4 address or 16 to an IPv6 address; `None` for any other length.
-pub fn address(bytes: &[u8]) -> Option<IpAddr> {
+pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes)
         .map(IpAddr::from)
         .or(<[u8; 16]>::try_from(bytes).map(IpAddr::from))
@@ -48,13 +48,13 @@ pub fn address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Tells whether `text` has only the characters of a host name, with or without `*` wildcards.
-pub fn is_pattern(text: &str) -> bool {
+pub(crate) fn is_pattern(text: &str) -> bool {
     text.bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte))
 }
 
 /// Returns the labels of a name, from the top-level domain down.
-pub fn labels(name: &str) -> Vec<String> {
+pub(crate) fn labels(name: &str) -> Vec<String> {
     name.strip_suffix('.')
         .unwrap_or(name)
         .rsplit('.')
@@ -76,7 +76,7 @@ fn matches(pattern: &str, host: &str) -> bool {
 }
 
 /// Returns whether one DNS label matches a pattern in which each `*` stands for any characters.
-pub fn matches_label(pattern: &str, label: &str) -> bool {
+pub(crate) fn matches_label(pattern: &str, label: &str) -> bool {
     let Some((first, pattern)) = pattern.split_once('*') else {
         return pattern == label;
     };

@@ -19,7 +19,7 @@ use super::store::{KeyEntry, Store};
 
 /// A private key and its certificates.
 #[derive(Debug)]
-pub struct Identity {
+pub(crate) struct Identity {
     alias: String,
     /// Never empty; the key's own certificate is first.
     chain: Vec<Certificate>,
@@ -29,13 +29,13 @@ pub struct Identity {
 /// The usable private keys of a key store with their certificates, in the order in which Java tries
 /// them.
 #[derive(Debug, Default)]
-pub struct Identities(Vec<Identity>);
+pub(crate) struct Identities(Vec<Identity>);
 
 impl Identity {
     /// Creates a TLS identity, a private key with its certificate chain, from a key store entry.
     /// `opened` is the decrypted key, or the reason why decryption failed. `password_advice` is
     /// added to the error for a wrong password.
-    pub fn new(
+    pub(crate) fn new(
         store: &Store,
         entry: &KeyEntry,
         opened: Result<Vec<u8>, Failure>,
@@ -89,7 +89,7 @@ impl Identity {
 
     /// Lists the problems in this certificate chain for which peers will reject it, such as an
     /// expired certificate or an unacceptable algorithm.
-    pub fn faults(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
         let issued = self
             .chain
             .iter()
@@ -131,7 +131,7 @@ impl Identities {
     /// Creates a set of TLS identities, in the order that Java's default key manager gets from its
     /// `HashMap` of aliases. A client with two equally suitable keys then picks the same one as in
     /// Java, and so gets the same principal.
-    pub fn new(mut identities: Vec<Identity>) -> Self {
+    pub(crate) fn new(mut identities: Vec<Identity>) -> Self {
         let buckets = (identities.len() * 4)
             .div_ceil(3)
             .next_power_of_two()
@@ -279,6 +279,6 @@ fn is_valid(certificate: &Certificate) -> bool {
 }
 
 /// Returns the seconds since the epoch.
-pub fn now() -> i64 {
-    crate::process::now_ms() / 1_000
+pub(crate) fn now() -> i64 {
+    ottla_process::now_ms() / 1_000
 }

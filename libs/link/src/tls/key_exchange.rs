@@ -10,7 +10,7 @@ use rustls::{Error, NamedGroup, PeerMisbehaved};
 
 /// TLS key exchange on the elliptic curve P-521, which the crypto library `ring` does not provide.
 #[derive(Debug)]
-pub struct P521;
+pub(crate) struct P521;
 
 /// The ephemeral key pair of one P-521 key exchange.
 struct Exchange {

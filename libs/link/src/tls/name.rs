@@ -23,7 +23,7 @@ const QUOTED_LETTERS_MAX: usize = 256;
 
 /// An X.509 distinguished name. Comparisons ignore case, spacing and ASN.1 string types.
 #[derive(Clone, Debug)]
-pub struct Name {
+pub(crate) struct Name {
     /// The contents of the name's DER sequence.
     pub der: Vec<u8>,
     /// The name in the form of RFC 2253: `CN=alice,OU=shop,C=KR`.
@@ -34,7 +34,7 @@ pub struct Name {
 
 impl Name {
     /// Parses an X.509 distinguished name from its DER contents. Returns `None` if it is malformed.
-    pub fn parse(contents: Der<'_>) -> Option<Self> {
+    pub(crate) fn parse(contents: Der<'_>) -> Option<Self> {
         let sets = contents.each(|rest| rest.take(SET)?.each(Der::identified))?;
         let written = sets.iter().rev().map(|set| {
             set.iter()
@@ -65,22 +65,22 @@ impl Name {
         })
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// Returns whether this distinguished name equals `base` or lies in its subtree.
-    pub fn is_within(&self, base: &Self) -> bool {
+    pub(crate) fn is_within(&self, base: &Self) -> bool {
         self.parts.starts_with(&base.parts)
     }
 
     /// Returns the most specific common name, in lower case.
-    pub fn common_name(&self) -> Option<&str> {
+    pub(crate) fn common_name(&self) -> Option<&str> {
         self.attribute_values(COMMON_NAME).last()
     }
 
     /// Iterates over the `emailAddress` attributes of this X.509 distinguished name.
-    pub fn email_addresses(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn email_addresses(&self) -> impl Iterator<Item = &str> {
         self.attribute_values(EMAIL_ADDRESS)
     }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Name {
 }
 
 /// Quotes text from a certificate or store for a message: shortened, without control characters.
-pub fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let letters = text.chars().take(QUOTED_LETTERS_MAX);
     format!(
         "\"{}\"",

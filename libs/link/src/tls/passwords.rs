@@ -17,7 +17,7 @@ const PBES2: &str = "1.2.840.113549.1.5.13";
 
 /// The reason why decryption or an integrity check has failed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The password is wrong.
     Password,
     Malformed,
@@ -28,12 +28,12 @@ pub enum Failure {
 /// The key derivation iterations still allowed for one key store, which bounds the work of opening
 /// it.
 #[derive(Debug)]
-pub struct Budget(pub Cell<u32>);
+pub(crate) struct Budget(pub Cell<u32>);
 
 /// A candidate password for a key store or private key, with the limit on key derivation
 /// iterations.
 #[derive(Clone, Copy)]
-pub struct Password<'a> {
+pub(crate) struct Password<'a> {
     /// PKCS #12 has two ways to write no password: `None` is the one without a closing zero.
     text: Option<&'a str>,
     budget: &'a Budget,
@@ -68,7 +68,7 @@ impl Default for Budget {
 impl Budget {
     /// Calls `open` with each password in turn, and returns the first result other than a
     /// wrong-password error. All attempts share this budget of key derivation iterations.
-    pub fn try_each<T>(
+    pub(crate) fn try_each<T>(
         &self,
         passwords: &[&str],
         open: impl Fn(Password<'_>) -> Result<T, Failure>,
@@ -106,7 +106,7 @@ impl Budget {
 impl Password<'_> {
     /// Decrypts a private key or key store content with this password. `encrypted` holds the DER
     /// algorithm identifier followed by the ciphertext.
-    pub fn decrypt(self, mut encrypted: Der<'_>) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn decrypt(self, mut encrypted: Der<'_>) -> Result<Vec<u8>, Failure> {
         let (algorithm, mut parameters) = encrypted.identified().ok_or(Failure::Malformed)?;
         let sealed = encrypted.octets().ok_or(Failure::Malformed)?;
         let parameters = parameters.take(SEQUENCE).unwrap_or_default();
@@ -130,7 +130,12 @@ impl Password<'_> {
     }
 
     /// Decrypts a block of PEM that has the header `DEK-Info: cipher,iv`.
-    pub fn decrypt_pem(self, cipher: &str, iv: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn decrypt_pem(
+        self,
+        cipher: &str,
+        iv: &[u8],
+        sealed: &[u8],
+    ) -> Result<Vec<u8>, Failure> {
         let cipher = match cipher {
             "AES-128-CBC" => Cipher::Aes(16),
             "AES-192-CBC" => Cipher::Aes(24),
@@ -151,14 +156,14 @@ impl Password<'_> {
 
     /// Verifies the password against `check`, the SHA-1 integrity hash at the end of a JKS or JCEKS
     /// key store.
-    pub fn check_jks(self, contents: &[u8], check: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn check_jks(self, contents: &[u8], check: &[u8]) -> Result<(), Failure> {
         let digest =
             Hash::Sha1.digest(&[&self.utf16(), &b"Mighty Aphrodite"[..], contents].concat());
         (digest == check).then_some(()).ok_or(Failure::Password)
     }
 
     /// Checks the `MacData` of a PKCS #12 file.
-    pub fn check_pkcs12(self, mut mac: Der<'_>, contents: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn check_pkcs12(self, mut mac: Der<'_>, contents: &[u8]) -> Result<(), Failure> {
         const PBMAC1: &str = "1.2.840.113549.1.5.14";
         let mut info = mac.take(SEQUENCE).ok_or(Failure::Malformed)?;
         let (algorithm, mut parameters) = info.identified().ok_or(Failure::Malformed)?;

@@ -12,13 +12,13 @@ use rustls::CertificateError;
 use super::certificate::{Certificate, Role};
 
 /// Java's `jdk.tls.maxCertificateChainLength`.
-pub const LENGTH_MAX: usize = 10;
+pub(crate) const LENGTH_MAX: usize = 10;
 /// The most issuers tried and signatures verified for one peer, which is not yet authenticated.
 const STEPS_MAX: usize = 64;
 
 /// Why a certificate is refused.
 #[derive(Debug)]
-pub struct Refusal {
+pub(crate) struct Refusal {
     /// The error that decides which TLS alert the peer gets.
     pub error: CertificateError,
     pub sentence: String,
@@ -27,7 +27,7 @@ pub struct Refusal {
 /// The trusted certificates of a trust store, against which a peer's certificate chain is
 /// validated.
 #[derive(Debug)]
-pub struct Anchors {
+pub(crate) struct Anchors {
     pub certificates: Vec<Certificate>,
     /// For messages: "the trust store /etc/kafka/ca.pem".
     pub description: String,
@@ -47,7 +47,7 @@ struct Search<'a> {
 impl Anchors {
     /// Validates a peer's certificate `leaf` at the time `now`, in seconds since the epoch. `sent`
     /// is the rest of the peer's chain.
-    pub fn validate(
+    pub(crate) fn validate(
         &self,
         leaf: &Certificate,
         sent: &[Certificate],
@@ -210,7 +210,7 @@ impl<'a> Search<'a> {
 
 /// Checks a certificate chain against its CAs' path length, name and policy constraints. `path`
 /// begins with the leaf certificate, and leads up to the trusted root `anchor`.
-pub fn check_constraints(
+pub(crate) fn check_constraints(
     anchor: &Certificate,
     path: &[&Certificate],
     role: Role,

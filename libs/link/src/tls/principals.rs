@@ -2,11 +2,11 @@
 
 use ottla_pattern::{JavaPattern, TooManySteps};
 
-use crate::process::warn_once;
+use ottla_process::warn_once;
 
 /// The `ssl.principal.mapping.rules`, tried in order to map a certificate's subject to a user name.
 #[derive(Debug)]
-pub struct Rules(Vec<Rule>);
+pub(crate) struct Rules(Vec<Rule>);
 
 /// One entry of `ssl.principal.mapping.rules`, which maps a certificate's subject to a user name.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ enum Rule {
 
 impl Rules {
     /// Parses the value of `ssl.principal.mapping.rules`.
-    pub fn parse(mut text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(mut text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         loop {
             text = text.trim_start_matches(|letter: char| letter == ',' || letter.is_whitespace());
@@ -38,7 +38,7 @@ impl Rules {
     /// Maps a certificate's subject to a user name, using the first rule that matches the whole
     /// subject. Returns `None` if no rule matches. It also returns `None` if a pattern hits the
     /// backtracking limit, since the next rule might name a different user.
-    pub fn name(&self, subject: &str) -> Option<String> {
+    pub(crate) fn name(&self, subject: &str) -> Option<String> {
         let named = self
             .0
             .iter()

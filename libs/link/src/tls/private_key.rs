@@ -20,7 +20,7 @@ use super::signature::{Algorithm, KeyType, PublicKey, check_modulus, rsa_numbers
 const MALFORMED: &str = "malformed";
 
 /// An RSA or elliptic curve private key for TLS, together with its public part.
-pub struct PrivateKey {
+pub(crate) struct PrivateKey {
     secret: Secret,
     /// The public part: the RSA modulus, or the curve point.
     public: Vec<u8>,
@@ -43,7 +43,7 @@ enum Secret {
 /// A private key with its certificate's public key, whose type decides which TLS signature schemes
 /// it can use.
 #[derive(Debug)]
-pub struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
+pub(crate) struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
 
 /// A private key set up to sign a TLS handshake with one signature scheme.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ struct SchemeSigner(Arc<PrivateKey>, SignatureScheme, Algorithm);
 impl PrivateKey {
     /// Parses a DER private key in PKCS #8, PKCS #1 or SEC 1 format. The error is a short
     /// description of the unusable key, such as `DSA`, for the caller to put after "the key is".
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let mut fields = Der(bytes).take(SEQUENCE).ok_or(MALFORMED)?;
         fields.take(INTEGER).ok_or(MALFORMED)?;
         let (key_type, inner) = match fields.0.first() {
@@ -184,7 +184,7 @@ impl PrivateKey {
     }
 
     /// Returns whether this private key and the public `key` are a pair.
-    pub fn belongs_to(&self, key: &PublicKey) -> bool {
+    pub(crate) fn belongs_to(&self, key: &PublicKey) -> bool {
         match key.key_type {
             KeyType::Rsa | KeyType::RsaPss => {
                 rsa_numbers(&key.bytes).is_some_and(|(n, _)| n == self.public)

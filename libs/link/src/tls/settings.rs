@@ -11,7 +11,7 @@ use super::path::Anchors;
 use super::store::{MALFORMED_CERTIFICATE, Store};
 use super::{CLIENT_AUTH, KEY_STORE, pem};
 use crate::java_options;
-use crate::process::warn_once;
+use ottla_process::warn_once;
 
 const TRUST_STORE: &str = "ssl.truststore.location";
 const JAVA_TRUST_STORE: &str = "javax.net.ssl.trustStore";
@@ -34,7 +34,7 @@ struct LoadedStore {
 /// Loads the key store's private keys with their certificates, and warns of unusable keys. Returns
 /// `None` if no key store is configured. Unless `is_needed`, a Java key store may have no private
 /// key, since clients may reuse their trust store as one.
-pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, String> {
+pub(crate) fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, String> {
     let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
     let Some(LoadedStore {
         store,
@@ -85,7 +85,7 @@ pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, St
 /// Loads the trusted certificates from `ssl.truststore.*`, or else Java's trust store, or else the
 /// system's. Set `vouches_for_clients` if they will authenticate clients. Falling back to the
 /// system's store then logs a warning, since any public authority could issue a client certificate.
-pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String> {
+pub(crate) fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String> {
     let found = match load_store(keys, &["ssl.truststore.certificates"], TRUST_STORE)? {
         None => java_trust_store()?,
         found => found,
@@ -194,7 +194,7 @@ fn java_trust_store() -> Result<Option<LoadedStore>, String> {
 
 /// Sets the TLS key store and its password in `keys` from Java's `javax.net.ssl.keyStore*` system
 /// properties. Kafka honours those properties only when it connects to an OAuth identity provider.
-pub fn use_java_key_store(keys: &mut Keys) {
+pub(crate) fn use_java_key_store(keys: &mut Keys) {
     for (property, key) in [
         ("keyStore", KEY_STORE),
         ("keyStorePassword", "ssl.keystore.password"),

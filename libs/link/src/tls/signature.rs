@@ -16,7 +16,7 @@ use super::{HAS_RARE_CIPHERS, NEEDS_RARE_CIPHERS};
 
 const RSA_BITS: RangeInclusive<usize> = 2048..=16384;
 /// The error for an unnamed curve, which is the only fault that converting the key can fix.
-pub const UNNAMED_CURVE: &str = "on a curve that is spelled out instead of named";
+pub(crate) const UNNAMED_CURVE: &str = "on a curve that is spelled out instead of named";
 const PSS: &str = "1.2.840.113549.1.1.10";
 /// `[2] EXPLICIT`
 const SALT_LENGTH: u8 = 0xa2;
@@ -41,7 +41,7 @@ const SCHEMES: [(u16, KeyType, Algorithm); 14] = [
 
 /// A certificate's public key, checked to be of a supported type and strong enough.
 #[derive(Clone, Debug)]
-pub struct PublicKey {
+pub(crate) struct PublicKey {
     pub key_type: KeyType,
     /// A key for RSA-PSS may be bound to one hash.
     only_hash: Option<Hash>,
@@ -51,7 +51,7 @@ pub struct PublicKey {
 
 /// The algorithm of a signature key, including its elliptic curve if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyType {
+pub(crate) enum KeyType {
     Rsa,
     RsaPss,
     P256,
@@ -63,7 +63,7 @@ pub enum KeyType {
 
 /// A digital signature algorithm, with its hash function where there is a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Algorithm {
+pub(crate) enum Algorithm {
     Pkcs1(Hash),
     /// RSA-PSS, with the salt's length in bytes.
     Pss(Hash, u16),
@@ -74,7 +74,7 @@ pub enum Algorithm {
 
 impl PublicKey {
     /// Parses a key from the parts of a `SubjectPublicKeyInfo`.
-    pub fn parse(oid: &str, parameters: Der<'_>, bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(oid: &str, parameters: Der<'_>, bytes: &[u8]) -> Result<Self, String> {
         let key_type = KeyType::parse(oid, parameters)?;
         let mut only_hash = None;
         if key_type == KeyType::RsaPss && parameters.0.first() == Some(&SEQUENCE) {
@@ -100,14 +100,14 @@ impl PublicKey {
 
     /// Returns the algorithm that this key uses for a TLS signature scheme, if it supports the
     /// scheme.
-    pub fn algorithm_of(&self, scheme: SignatureScheme) -> Option<Algorithm> {
+    pub(crate) fn algorithm_of(&self, scheme: SignatureScheme) -> Option<Algorithm> {
         let (_, key_type, algorithm) = scheme_parts(scheme)?;
         (key_type == self.key_type && self.permits(algorithm)).then_some(algorithm)
     }
 
     /// Verifies `signature` over `text` with this key. Returns `false` if it is invalid, or the key
     /// does not permit `algorithm`.
-    pub fn has_signed(&self, algorithm: Algorithm, text: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn has_signed(&self, algorithm: Algorithm, text: &[u8], signature: &[u8]) -> bool {
         self.permits(algorithm)
             && match self.ring_verifier(algorithm) {
                 Some(how) => UnparsedPublicKey::new(how, &self.bytes)
@@ -204,7 +204,7 @@ impl PublicKey {
 
 impl KeyType {
     /// Reads the type from the `AlgorithmIdentifier` of a public or private key.
-    pub fn parse(oid: &str, parameters: Der<'_>) -> Result<Self, String> {
+    pub(crate) fn parse(oid: &str, parameters: Der<'_>) -> Result<Self, String> {
         match oid {
             "1.2.840.113549.1.1.1" => Ok(Self::Rsa),
             PSS => Ok(Self::RsaPss),
@@ -220,7 +220,7 @@ impl KeyType {
 
     /// Returns the key type for the elliptic curve named in a key's DER parameters. Fails if the
     /// curve is unnamed or unsupported.
-    pub fn of_curve(mut parameters: Der<'_>) -> Result<Self, String> {
+    pub(crate) fn of_curve(mut parameters: Der<'_>) -> Result<Self, String> {
         let oid = parameters.oid().ok_or(UNNAMED_CURVE)?;
         let name = match oid.as_str() {
             "1.2.840.10045.3.1.7" => return Ok(Self::P256),
@@ -240,7 +240,7 @@ impl KeyType {
 impl Algorithm {
     /// Reads the `AlgorithmIdentifier` of a certificate's signature. Weak algorithms are not
     /// refused here.
-    pub fn parse(oid: &str, parameters: Der<'_>) -> Result<Self, String> {
+    pub(crate) fn parse(oid: &str, parameters: Der<'_>) -> Result<Self, String> {
         Ok(match oid {
             "1.2.840.113549.1.1.4" => Self::Pkcs1(Hash::Md5),
             "1.2.840.113549.1.1.5" | "1.3.14.3.2.29" => Self::Pkcs1(Hash::Sha1),
@@ -278,7 +278,7 @@ impl Algorithm {
 
     /// Returns the signature algorithm unchanged, or an error if it uses MD5 or SHA-1, which have
     /// known collisions.
-    pub fn sound(self) -> Result<Self, String> {
+    pub(crate) fn sound(self) -> Result<Self, String> {
         let (Self::Pkcs1(hash) | Self::Pss(hash, _) | Self::Ecdsa(hash)) = self else {
             return Ok(self);
         };
@@ -291,7 +291,7 @@ impl Algorithm {
 }
 
 /// Returns the TLS signature schemes that this build can verify.
-pub fn offered_schemes() -> Vec<SignatureScheme> {
+pub(crate) fn offered_schemes() -> Vec<SignatureScheme> {
     let is_built =
         |key_type| HAS_RARE_CIPHERS || !matches!(key_type, KeyType::P521 | KeyType::Ed448);
     SCHEMES
@@ -302,20 +302,20 @@ pub fn offered_schemes() -> Vec<SignatureScheme> {
 }
 
 /// Returns a TLS signature scheme's code, key type and algorithm; `None` if the scheme is unknown.
-pub fn scheme_parts(scheme: SignatureScheme) -> Option<(u16, KeyType, Algorithm)> {
+pub(crate) fn scheme_parts(scheme: SignatureScheme) -> Option<(u16, KeyType, Algorithm)> {
     SCHEMES
         .into_iter()
         .find(|(code, ..)| *code == u16::from(scheme))
 }
 
 /// Returns the modulus and the exponent of an `RSAPublicKey`.
-pub fn rsa_numbers(key: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn rsa_numbers(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut numbers = Der(key).take(SEQUENCE)?;
     Some((numbers.magnitude()?, numbers.magnitude()?))
 }
 
 /// Fails unless the size of an RSA modulus is within `RSA_BITS`.
-pub fn check_modulus(modulus: &[u8]) -> Result<(), String> {
+pub(crate) fn check_modulus(modulus: &[u8]) -> Result<(), String> {
     match modulus.len() * 8 {
         bits if RSA_BITS.contains(&bits) => Ok(()),
         bits => Err(format!(

@@ -12,13 +12,13 @@ use super::der::{Der, FIRST, INTEGER, OCTET_STRING, OID, SEQUENCE};
 use super::passwords::{Budget, Failure};
 
 const WRONG_PASSWORD: &str = "the store's password is wrong, or the file was changed";
-pub const MALFORMED_CERTIFICATE: &str = "a malformed certificate";
+pub(crate) const MALFORMED_CERTIFICATE: &str = "a malformed certificate";
 const CONVERSION: &str =
     "keytool -importkeystore -srckeystore OLD -srcstoretype TYPE -destkeystore new.p12";
 
 /// The private keys and certificates read from a key store or trust store of any format.
 #[derive(Default)]
-pub struct Store {
+pub(crate) struct Store {
     pub keys: Vec<KeyEntry>,
     /// All certificates, in the file's order.
     pub certificates: Vec<Certificate>,
@@ -28,13 +28,13 @@ pub struct Store {
     /// Descriptions of the other entries, for error messages.
     pub others: Vec<String>,
     /// How many of the other entries are certificates that cannot be parsed.
-    pub malformed_certificates: usize,
+    pub(crate) malformed_certificates: usize,
     /// Whether it has entries, as PKCS #12 and JKS have, and not bare keys and certificates.
     pub has_aliases: bool,
 }
 
 /// A private key in a key store, with its alias and certificate chain.
-pub struct KeyEntry {
+pub(crate) struct KeyEntry {
     pub alias: String,
     pub key: StoredKey,
     /// The key's chain as far as the store gives it: whole in JKS, the first certificate in PKCS
@@ -43,7 +43,7 @@ pub struct KeyEntry {
 }
 
 /// A private key's bytes as found in a key store, either plain or still encrypted.
-pub enum StoredKey {
+pub(crate) enum StoredKey {
     Plain(Vec<u8>),
     /// An `EncryptedPrivateKeyInfo`.
     Encrypted(Vec<u8>),
@@ -58,7 +58,11 @@ pub enum StoredKey {
 impl Store {
     /// Parses a key store or trust store, detecting its format, such as JKS, PKCS #12 or PEM.
     /// Without a password its integrity is not checked, as in Java.
-    pub fn parse(file: &[u8], password: Option<&str>, budget: &Budget) -> Result<Self, String> {
+    pub(crate) fn parse(
+        file: &[u8],
+        password: Option<&str>,
+        budget: &Budget,
+    ) -> Result<Self, String> {
         let mut store = Self::default();
         match file {
             [] => return Err("it is empty".to_owned()),
@@ -70,7 +74,7 @@ impl Store {
             [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, INTEGER | SEQUENCE, ..] => {
                 store.read_der(Der(file), password, budget)?;
             }
-            _ => pem::read(&mut store, &ottla_auth::text::of_file(file))?,
+            _ => pem::read(&mut store, &ottla_text::encoding::decode(file))?,
         }
 
         if !store.has_aliases {
@@ -81,7 +85,7 @@ impl Store {
 
     /// Builds an error message saying that the store has no `wanted` item, such as a private key,
     /// and listing what it does hold.
-    pub fn lacks(&self, wanted: &str) -> String {
+    pub(crate) fn lacks(&self, wanted: &str) -> String {
         let mut found: Vec<&str> = self.others.iter().map(String::as_str).collect();
         if !self.certificates.is_empty() {
             found.push("certificates");
@@ -163,7 +167,7 @@ impl Store {
 
 impl StoredKey {
     /// Decrypts the private key, trying each of `passwords` in turn.
-    pub fn open(&self, passwords: &[&str], budget: &Budget) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn open(&self, passwords: &[&str], budget: &Budget) -> Result<Vec<u8>, Failure> {
         budget.try_each(passwords, |password| match self {
             Self::Plain(key) => Ok(key.clone()),
             Self::Encrypted(info) => {

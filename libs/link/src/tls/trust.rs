@@ -29,7 +29,7 @@ tokio::task_local! {
 
 /// A verifier of server or client certificates against a trust store.
 #[derive(Debug)]
-pub struct Trust {
+pub(crate) struct Trust {
     anchors: Anchors,
     /// The issuer names that a server sends, by which a client chooses among its certificates.
     issuers: Vec<DistinguishedName>,
@@ -41,7 +41,7 @@ pub struct Trust {
 impl Trust {
     /// Creates a certificate verifier for a trust store. When verifying servers, `is_strict` turns
     /// on the host name check. When verifying clients, it makes a certificate mandatory.
-    pub fn new(anchors: Anchors, is_strict: bool) -> Self {
+    pub(crate) fn new(anchors: Anchors, is_strict: bool) -> Self {
         let names = anchors.certificates.iter().map(|trusted| {
             if trusted.is_authority() {
                 &trusted.subject.der
@@ -99,7 +99,7 @@ impl Trust {
 
 /// Awaits a TLS handshake, and gives a detailed error if the peer's certificate is refused.
 /// `worded` builds that error from the reason for the refusal.
-pub async fn with_cause<T>(
+pub(crate) async fn with_cause<T>(
     handshake: impl Future<Output = io::Result<T>>,
     worded: fn(String) -> io::Error,
 ) -> io::Result<T> {
@@ -112,7 +112,7 @@ pub async fn with_cause<T>(
 }
 
 /// Explains a rustls error to the user, including its usual cause.
-pub fn in_words(error: &Error) -> String {
+pub(crate) fn in_words(error: &Error) -> String {
     const WITHHELD: &str =
         "it has none, or none whose issuer is in the server's trust store, or only a DSA key";
     const NO_KEY_FITS: &str =
@@ -148,7 +148,7 @@ pub fn in_words(error: &Error) -> String {
 
 /// Converts the reason for rejecting a peer's certificate to a rustls error. Also saves its
 /// message, to be reported as the cause of the failed handshake.
-pub fn refuse(Refusal { error, sentence }: Refusal) -> Error {
+pub(crate) fn refuse(Refusal { error, sentence }: Refusal) -> Error {
     _ = CAUSE.try_with(|cause| cause.set(Some(sentence)));
     error.into()
 }
@@ -159,7 +159,7 @@ fn parse(bytes: &[u8]) -> Result<Certificate, Refusal> {
 }
 
 /// Verifies the handshake's signature, which proves that the peer has its certificate's key.
-pub fn check_handshake(
+pub(crate) fn check_handshake(
     text: &[u8],
     certificate: &[u8],
     signed: &DigitallySignedStruct,

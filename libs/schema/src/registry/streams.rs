@@ -10,7 +10,7 @@ use ottla_streams::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Error, ErrorKind, SchemaSerde, typed};
+use super::SchemaSerde;
 use crate::wire;
 
 /// Builds the `Consumed` that makes `StreamsBuilder::stream` or `table` read a topic with these key
@@ -87,7 +87,8 @@ impl<T: Serialize + DeserializeOwned + Data> Encoding<Json<T>> for SchemaSerde<T
         let writer = SchemaSerde::writer(self, topic)?;
         Ok(Box::new(move |value, out| {
             out.extend(
-                typed::write(&writer, &value.0)
+                writer
+                    .write_serde(&value.0)
                     .map_err(|error| ottla_streams::ErrorKind::Production.because(error))?,
             );
             Ok(true)
@@ -170,17 +171,5 @@ impl<K: Serde, V: Serde> Encoder<K, V> for TopicSerializers<K, V> {
 
     fn value(&self, value: &V, bytes: &mut Vec<u8>) -> Result<bool> {
         self.1(value, bytes)
-    }
-}
-
-impl From<Error> for ottla_streams::Error {
-    fn from(error: Error) -> Self {
-        let kind = match error.kind {
-            // A login that fails says nothing about the record either.
-            ErrorKind::Unreachable | ErrorKind::Denied => ottla_streams::ErrorKind::Unavailable,
-            ErrorKind::Data | ErrorKind::NotFound => ottla_streams::ErrorKind::Deserialization,
-            ErrorKind::Refused | ErrorKind::Setting => ottla_streams::ErrorKind::Config,
-        };
-        kind.because(error)
     }
 }

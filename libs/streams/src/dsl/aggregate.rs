@@ -12,17 +12,17 @@ use crate::{Context, Record, Result, Serde, Session, Shared, Windowed};
 /// The store, initialiser and session merger of an aggregation, which all its cogrouped input
 /// streams share.
 #[derive(Clone)]
-pub struct Aggregate<K, A> {
+pub(crate) struct Aggregate<K, A> {
     pub store: StoreId,
     /// The supplier of the initial value. It returns `None` for `reduce`.
     pub initial: Initial<A>,
     pub merge: Merge<K, A>,
 }
 
-pub type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
+pub(crate) type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
 /// The function that merges two aggregates. Only sessions need one.
-pub type Merge<K, A> = Option<Arc<dyn Fn(&K, A, A) -> A + Send + Sync>>;
-pub type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
+pub(crate) type Merge<K, A> = Option<Arc<dyn Fn(&K, A, A) -> A + Send + Sync>>;
+pub(crate) type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
 
 /// One step of an aggregation: a record, the aggregation that it goes into, and the user's function
 /// that adds it.

@@ -5,7 +5,6 @@
 //! value that asked, and is dropped if that value has changed meanwhile.
 
 mod messages;
-mod murmur3;
 
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;

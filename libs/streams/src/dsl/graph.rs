@@ -64,13 +64,13 @@ impl GraphPosition {
     }
 
     /// Mutably borrows the topology that the DSL is building.
-    pub fn topology(&self) -> RefMut<'_, Topology> {
+    pub(crate) fn topology(&self) -> RefMut<'_, Topology> {
         RefMut::map(self.graph(), |graph| &mut graph.topology)
     }
 
     /// Returns a copy that gives the next operation this name. An illegal name makes the topology
     /// invalid.
-    pub fn named(&self, name: &str) -> Self {
+    pub(crate) fn named(&self, name: &str) -> Self {
         if !is_legal_name(name) {
             self.topology()
                 .record_error(format!("'{name}': {LEGAL_NAME}."));
@@ -83,7 +83,7 @@ impl GraphPosition {
 
     /// Returns a copy of this point in the topology being built, at which the next DSL operation
     /// will materialise its result in the state store `store`.
-    pub fn materialized(&self, store: Materialized) -> Self {
+    pub(crate) fn materialized(&self, store: Materialized) -> Self {
         Self {
             materialized: Some(store),
             ..self.clone()
@@ -92,7 +92,7 @@ impl GraphPosition {
 
     /// Generates a name that is unique in the topology by appending a counter to `prefix`, as in
     /// `KSTREAM-MAP-0000000003`.
-    pub fn numbered(&self, prefix: &str) -> String {
+    pub(crate) fn numbered(&self, prefix: &str) -> String {
         let mut graph = self.graph();
         graph.next_number += 1;
         format!("{prefix}-{:010}", graph.next_number - 1)
@@ -101,25 +101,25 @@ impl GraphPosition {
     /// Returns the name for the next topology node: the user's choice, or else `prefix` with a
     /// counter. The counter advances even for a named node, so that naming one node does not rename
     /// later nodes.
-    pub fn name(&self, prefix: &str) -> String {
+    pub(crate) fn name(&self, prefix: &str) -> String {
         self.part("", prefix)
     }
 
     /// Returns a name for one of the processor nodes that the next DSL operation adds. That is the
     /// user's name for the operation plus `suffix`, or else `prefix` plus a number.
-    pub fn part(&self, suffix: &str, prefix: &str) -> String {
+    pub(crate) fn part(&self, suffix: &str, prefix: &str) -> String {
         self.suffixed(suffix).unwrap_or(self.numbered(prefix))
     }
 
     /// Returns the user's name for the next DSL operation, with `suffix` appended. Returns `None`
     /// if the user has not named the operation.
-    pub fn suffixed(&self, suffix: &str) -> Option<String> {
+    pub(crate) fn suffixed(&self, suffix: &str) -> Option<String> {
         self.name.as_ref().map(|name| format!("{name}{suffix}"))
     }
 
     /// Returns the state store for the next DSL operation: the one that the user chose by
     /// `materialized`, or else one with a name generated from `prefix`.
-    pub fn store(&self, prefix: &str) -> StoreBuilder {
+    pub(crate) fn store(&self, prefix: &str) -> StoreBuilder {
         let unnamed = || Materialized::from(&*self.numbered(&format!("{prefix}-STATE-STORE")));
         let store = self.materialized.clone().unwrap_or_else(unnamed).store;
         StoreBuilder {
@@ -129,13 +129,13 @@ impl GraphPosition {
     }
 
     /// Adds a node with these parents to the topology, and returns its id.
-    pub fn add(&self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
+    pub(crate) fn add(&self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
         self.topology().add(name, kind, parents)
     }
 
     /// Returns a copy of this position in the topology, moved to `node`. Any name or state store
     /// that the user had chosen for the next operation is cleared.
-    pub fn at(&self, node: NodeId) -> Self {
+    pub(crate) fn at(&self, node: NodeId) -> Self {
         Self {
             node,
             name: None,
@@ -146,7 +146,7 @@ impl GraphPosition {
 
     /// Returns the position from which the DSL builds on the source node `node`. Its records come
     /// straight from a topic, so they need no repartitioning.
-    pub fn at_source(&self, node: NodeId) -> Self {
+    pub(crate) fn at_source(&self, node: NodeId) -> Self {
         Self {
             sources: vec![node],
             needs_repartition: false,
@@ -155,14 +155,14 @@ impl GraphPosition {
     }
 
     /// Adds a child to the current topology node, and returns a position at that child.
-    pub fn then(&self, name: &str, kind: NodeKind) -> Self {
+    pub(crate) fn then(&self, name: &str, kind: NodeKind) -> Self {
         self.at(self.add(name, kind, &[self.node]))
     }
 
     /// Adds a stateless operation after the current topology node, and returns the new position.
     /// The name is the user's, or is generated from `prefix`. A preceding `materialized` call is
     /// recorded as a topology error, since this operation has no store.
-    pub fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
+    pub(crate) fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
         let name = self.name(prefix);
         self.refuse_store(&name);
         self.then(&name, kind)
@@ -170,7 +170,7 @@ impl GraphPosition {
 
     /// Records a topology error if the user called `materialized` to name a state store for
     /// `operation`, which is stateless.
-    pub fn refuse_store(&self, operation: &str) {
+    pub(crate) fn refuse_store(&self, operation: &str) {
         if let Some(Materialized { store, .. }) = &self.materialized {
             self.topology().record_error(format!(
                 "{operation} has no store: materialized(\"{}\") stands right before the operation that fills it.",
@@ -181,7 +181,7 @@ impl GraphPosition {
 
     /// Gives the current processor node access to `stores`. A table that fills its store only when
     /// some node needs it will now do so.
-    pub fn using(self, stores: &[StoreId]) -> Self {
+    pub(crate) fn using(self, stores: &[StoreId]) -> Self {
         for &store in stores {
             let mut graph = self.graph();
             graph.topology.connect(self.node, store);
@@ -197,7 +197,7 @@ impl GraphPosition {
     /// Combines what the topology builder knows about two streams that feed one node, as in a merge
     /// or join. The result has both streams' source nodes and the longer grace period, and needs
     /// repartitioning if either stream does.
-    pub fn beside(&self, other: &Self) -> Self {
+    pub(crate) fn beside(&self, other: &Self) -> Self {
         assert!(
             Rc::ptr_eq(&self.graph.0, &other.graph.0),
             "both sides need the same StreamsBuilder"
@@ -216,7 +216,7 @@ impl GraphPosition {
 
     /// Declares that the source topics of this stream and of `other` must be copartitioned, as for
     /// a join. Returns this position in the topology, now with the sources of both.
-    pub fn copartitioned(&self, other: &Self) -> Self {
+    pub(crate) fn copartitioned(&self, other: &Self) -> Self {
         let both = self.beside(other);
         self.topology().copartitioned.push(both.sources.clone());
         both
@@ -224,14 +224,14 @@ impl GraphPosition {
 
     /// Records how the current topology node depends on event time, such as the grace period of its
     /// windows.
-    pub fn timed(self, timing: Timing) -> Self {
+    pub(crate) fn timed(self, timing: Timing) -> Self {
         self.topology().nodes[self.node].timing = timing;
         self
     }
 
     /// Records where this table node gets a key's previous value from: a store or its parent nodes.
     /// It matters only if a downstream node needs old values with each change.
-    pub fn with_old_values(self, from: OldValueSource) -> Self {
+    pub(crate) fn with_old_values(self, from: OldValueSource) -> Self {
         self.graph().old_values.insert(self.node, from);
         self
     }
@@ -239,7 +239,7 @@ impl GraphPosition {
     /// Makes this table's change records carry each row's previous value, and returns whether that
     /// succeeded. It fails only if a new state store is needed to remember those values and
     /// `may_store` is false.
-    pub fn send_old_values(&self, may_store: bool) -> bool {
+    pub(crate) fn send_old_values(&self, may_store: bool) -> bool {
         let from = self.graph().old_values.get(&self.node).cloned();
         let node = self.node;
         let parents = self.topology().nodes[node].parents.clone();
@@ -265,7 +265,7 @@ impl GraphPosition {
 
     /// Stops this node and all upstream of it from dropping records with null keys, since a left
     /// join has results for them (KIP-962).
-    pub fn keep_null_keys(&self) {
+    pub(crate) fn keep_null_keys(&self) {
         let graph = &mut *self.graph();
         let mut upstream = vec![self.node];
         while let Some(id) = upstream.pop() {
@@ -277,7 +277,11 @@ impl GraphPosition {
     }
 
     /// Sends the records through the topic `{prefix}-repartition`.
-    pub fn repartition<K: Serde, V: Serde>(&self, prefix: &str, partitions: Option<i32>) -> Self {
+    pub(crate) fn repartition<K: Serde, V: Serde>(
+        &self,
+        prefix: &str,
+        partitions: Option<i32>,
+    ) -> Self {
         let topic = format!(
             "{}-repartition",
             prefix.strip_suffix("-repartition").unwrap_or(prefix)
@@ -311,7 +315,7 @@ impl GraphPosition {
     /// Repartitions this node's output through `topic`, and returns the graph position after that
     /// step. `repartition` adds the nodes on the first call. Later calls for the same node and
     /// topic share those nodes.
-    pub fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
+    pub(crate) fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
         let key = (self.node, topic.to_owned());
         let known = self.graph().repartitions.get(&key).copied();
         let source = known.unwrap_or_else(|| repartition().node);
@@ -322,7 +326,7 @@ impl GraphPosition {
     /// Repartitions the stream by writing it to an internal topic and reading it back. The array
     /// names the sink node, the topic and the source node. Records are partitioned by their whole
     /// key, including any window.
-    pub fn through<K: Serde, V: Serde>(
+    pub(crate) fn through<K: Serde, V: Serde>(
         &self,
         [sink, topic, source]: [&str; 3],
         partitions: Option<i32>,
@@ -335,7 +339,7 @@ impl GraphPosition {
 
     /// Completes a repartition by adding the source node `name`, which reads the `topic` that the
     /// sink at this position writes. Returns the new node's position in the topology.
-    pub fn read_back<K: Serde, V: Serde>(
+    pub(crate) fn read_back<K: Serde, V: Serde>(
         &self,
         name: &str,
         topic: &str,
@@ -353,7 +357,7 @@ impl GraphPosition {
 
     /// Ensures that the stream's records are partitioned by key, by adding a repartition to the
     /// topology if needed. Returns the position at which to attach the next operation.
-    pub fn by_key<K: Serde, V: Serde>(&self, prefix: &str) -> Self {
+    pub(crate) fn by_key<K: Serde, V: Serde>(&self, prefix: &str) -> Self {
         if self.needs_repartition {
             self.repartition::<K, V>(prefix, None)
         } else {
@@ -364,7 +368,7 @@ impl GraphPosition {
     /// Repartitions the stream by key ahead of a join, if needed. `prefix` begins the repartition
     /// topic's name. With `None`, the topic of this stream's previous join is reused, if there is
     /// one.
-    pub fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
+    pub(crate) fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
         let prefix = prefix.or_else(|| self.graph().join_prefixes.get(&self.node).cloned());
         let prefix = prefix.unwrap_or_else(|| self.topology().nodes[self.node].name.clone());
         self.graph().join_prefixes.insert(self.node, prefix.clone());

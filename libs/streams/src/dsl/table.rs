@@ -31,7 +31,7 @@ pub(super) struct View<K, V> {
 impl<K: Serde, V: Serde> View<K, V> {
     /// Creates a read-only view of a table. `get` looks up a key's value and timestamp, and
     /// `stores` lists the state stores that it reads.
-    pub fn new(
+    pub(crate) fn new(
         stores: Vec<StoreId>,
         get: impl Fn(&Task, &K) -> Result<Option<(V, i64)>> + Shared,
     ) -> Self {
@@ -42,12 +42,12 @@ impl<K: Serde, V: Serde> View<K, V> {
     }
 
     /// Creates a view that reads a table's values directly from `store`.
-    pub fn of(store: StoreId) -> Self {
+    pub(crate) fn of(store: StoreId) -> Self {
         Self::new(vec![store], move |task, key| task.reader(store).get(key))
     }
 
     /// Returns a key's value and timestamp. The timestamp of a missing value is −1.
-    pub fn get(&self, task: &Task, key: &K) -> Result<(Option<V>, i64)> {
+    pub(crate) fn get(&self, task: &Task, key: &K) -> Result<(Option<V>, i64)> {
         let (value, timestamp) = (self.get)(task, key)?
             .filter(|(value, _)| !value.is_null())
             .unzip();
@@ -56,7 +56,7 @@ impl<K: Serde, V: Serde> View<K, V> {
 
     /// Returns the value and timestamp that the table last forwarded downstream for `key`. Newer
     /// updates that are still in the store's write cache are ignored.
-    pub fn forwarded(&self, task: &mut Task, key: &K) -> Result<(Option<V>, i64)> {
+    pub(crate) fn forwarded(&self, task: &mut Task, key: &K) -> Result<(Option<V>, i64)> {
         task.table_depth = ReadDepth::Pending;
         let found = self.get(task, key);
         task.table_depth = ReadDepth::Cache;

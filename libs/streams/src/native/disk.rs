@@ -29,7 +29,11 @@ impl Disk {
     /// Opens and locks the database that holds a Streams application's state stores. Also returns
     /// the instance's Streams process id, a UUID that survives restarts. If none is saved yet,
     /// `new_id` becomes that id.
-    pub fn open(config: &StreamsConfig, settings: &Settings, new_id: Uuid) -> Result<(Self, Uuid)> {
+    pub(crate) fn open(
+        config: &StreamsConfig,
+        settings: &Settings,
+        new_id: Uuid,
+    ) -> Result<(Self, Uuid)> {
         let root = config
             .0
             .get("state.dir")

@@ -14,8 +14,8 @@ use std::sync::{Arc, OnceLock};
 use ottla_base::tree::IntoTree as _;
 use ottla_link::link::Dialer;
 use ottla_link::links::wait;
-use ottla_link::panics::contain_future;
-use ottla_link::process::{rng, wait_for_interrupts};
+use ottla_process::panics::contain_future;
+use ottla_process::{rng, wait_for_interrupts};
 
 use self::disk::Disk;
 use self::worker::{Closer, Worker};

@@ -27,7 +27,7 @@ pub(super) struct CacheBudget {
 impl CacheBudget {
     /// Creates a memory budget of `bytes`, to be shared equally by the read caches of all open
     /// state stores.
-    pub fn new(bytes: usize) -> Arc<Self> {
+    pub(crate) fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             bytes,
             stores: AtomicUsize::new(0),
@@ -37,7 +37,7 @@ impl CacheBudget {
 
 impl RowCache {
     /// Creates an empty cache of one state store's rows, and claims a share of `budget` for it.
-    pub fn new(budget: Arc<CacheBudget>) -> Self {
+    pub(crate) fn new(budget: Arc<CacheBudget>) -> Self {
         budget.stores.fetch_add(1, Relaxed);
         Self {
             values: ByteMap::new(),
@@ -48,7 +48,7 @@ impl RowCache {
 
     /// Looks up a key and marks it as recently used. Returns `None` on a cache miss, and
     /// `Some(None)` if the key is known to be absent.
-    pub fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
         let slot = self.values.find(key)?;
         self.uses += 1;
         self.values.note(slot)?.set(self.uses);
@@ -57,7 +57,7 @@ impl RowCache {
 
     /// Caches a key's value, or its absence for `None`. If the cache then exceeds its share of the
     /// memory budget, it shrinks to half that share.
-    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.uses += 1;
         self.values.insert(key, value, Cell::new(self.uses));
         let share = self.share();
@@ -68,19 +68,19 @@ impl RowCache {
 
     /// Returns how many bytes this state store may cache. The cache budget is divided equally among
     /// the stores.
-    pub fn share(&self) -> usize {
+    pub(crate) fn share(&self) -> usize {
         self.budget.bytes / self.budget.stores.load(Relaxed)
     }
 
     /// Keeps the read cache up to date with a state store write; a `value` of `None` is a deletion.
     /// To save memory, it ignores stores that have never been read, and deletions of uncached keys.
-    pub fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
         if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
             self.insert(key, value);
         }
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.values = ByteMap::new();
         self.uses = 0;
     }

@@ -56,7 +56,12 @@ struct Contents {
 impl KeyspaceBackend {
     /// Opens the keyspace `name` as a state store's backend, with `rows` as its read cache. Holding
     /// `lease` marks the store as in use until the backend is dropped.
-    pub fn open(database: &Database, name: &str, rows: RowCache, lease: Arc<()>) -> Result<Self> {
+    pub(crate) fn open(
+        database: &Database,
+        name: &str,
+        rows: RowCache,
+        lease: Arc<()>,
+    ) -> Result<Self> {
         let keyspace = open_keyspace(database, name).map_err(Error::state)?;
         let flush_at = Instant::now() + MEMTABLE_AGE_MAX;
         let contents = Mutex::new(Contents {

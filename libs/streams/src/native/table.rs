@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use fjall::Keyspace;
-use ottla_link::panics::{Panic, contain};
+use ottla_process::panics::{Panic, contain};
 
 use super::space::{CHECKPOINT, ENTRY};
 use crate::state::Batch;
@@ -34,7 +34,7 @@ struct Contents {
 
 impl PendingTable {
     /// Starts writing the batch and its checkpoint into the keyspace on a background thread.
-    pub fn write(keyspace: Keyspace, batch: Batch, checkpoint: Bytes) -> Result<Self> {
+    pub(crate) fn write(keyspace: Keyspace, batch: Batch, checkpoint: Bytes) -> Result<Self> {
         let contents = Arc::new(Contents {
             batch,
             checkpoint,
@@ -50,7 +50,7 @@ impl PendingTable {
 
     /// Looks up `key` among these pending writes. Returns `None` if they do not touch the key, and
     /// `Some(None)` if they delete it.
-    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         let Contents {
             batch, checkpoint, ..
         } = &*self.contents;
@@ -68,13 +68,13 @@ impl PendingTable {
 
     /// Tells whether the background thread that writes this sorted table file of a state store has
     /// ended.
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.writer.is_finished()
     }
 
     /// Waits for the background thread that writes this batch into the store's database as one
     /// table file. Returns that thread's error or panic as a state store error.
-    pub fn wait(self) -> Result {
+    pub(crate) fn wait(self) -> Result {
         let written = self.writer.join().expect("its panic is contained");
         written
             .map_err(|panic| Error::state(format!("the database has panicked: {panic}")))?

@@ -8,8 +8,8 @@ use ottla_link::compressors::compressors;
 use ottla_link::connections::{Connections, Timing};
 use ottla_link::link::Dialer;
 use ottla_link::links::wait;
-use ottla_link::panics::contain;
-use ottla_link::process::now;
+use ottla_process::now;
+use ottla_process::panics::contain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{
     UnboundedReceiver as Receiver, UnboundedSender as Sender, unbounded_channel,
@@ -44,7 +44,7 @@ pub(super) struct Closer(Vec<Sender<Message>>);
 impl Worker {
     /// Wraps a stream thread's state in a shared handle. Also returns the receiver of the messages
     /// sent through that handle.
-    pub fn new(thread: StreamThread) -> (Arc<Self>, Receiver<Message>) {
+    pub(crate) fn new(thread: StreamThread) -> (Arc<Self>, Receiver<Message>) {
         let (messages, inbox) = unbounded_channel();
         (
             Arc::new(Self {
@@ -58,14 +58,14 @@ impl Worker {
 
     /// Locks the worker's `StreamThread`. A caller that is already waiting gets its turn before the
     /// current holder can lock again.
-    pub fn lock(&self) -> MutexGuard<'_, StreamThread> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, StreamThread> {
         let _next = self.turnstile.lock();
         self.thread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs a stream thread's event loop until it stops. Network events and the request to close
     /// arrive in `inbox`, and the thread's events go to `listener`.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         mut inbox: Receiver<Message>,
         dialer: Dialer,
@@ -137,7 +137,7 @@ impl Worker {
 
 impl Closer {
     /// Creates a handle that can tell all of `workers` to close.
-    pub fn of(workers: &[Arc<Worker>]) -> Self {
+    pub(crate) fn of(workers: &[Arc<Worker>]) -> Self {
         Self(
             workers
                 .iter()
@@ -147,7 +147,7 @@ impl Closer {
     }
 
     /// Tells all stream threads to shut down, without waiting for them.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0
             .iter()
             .for_each(|worker| _ = worker.send(Message::Close));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::ids::grouped;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::IntoTree as _;
@@ -19,8 +20,6 @@ use super::{Event, refused_request_error};
 use crate::topology::{Plan, Stage};
 use crate::{ErrorKind, Result};
 
-pub(super) type Partition = (Str, i32);
-
 /// A stream thread's client for requests to group coordinators and partition leaders.
 #[derive(Clone)]
 pub(super) struct Admin {
@@ -37,7 +36,7 @@ pub(super) struct Admin {
 impl Admin {
     /// Creates a stream thread's client for admin and group coordinator requests, from the
     /// application's settings in `plan`.
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         Self {
             requests: AdminLoop::new(Session::new(plan.settings.consumer.session.clone())),
             group_id: plan.settings.application_id.clone(),
@@ -52,7 +51,7 @@ impl Admin {
     /// Subscribes to metadata for the topics that the topology uses. `stages` are the upstream
     /// subtopologies whose progress is followed, so their input topics and group coordinators are
     /// tracked too.
-    pub fn watch(&mut self, plan: &Plan, stages: &[Stage]) {
+    pub(crate) fn watch(&mut self, plan: &Plan, stages: &[Stage]) {
         let mut topics = plan.globals.iter().map(|global| &global.topic).into_set();
         for subtopology in plan.subtopologies.values() {
             topics.extend(subtopology.sources.keys());
@@ -76,23 +75,23 @@ impl Admin {
     }
 
     /// Returns the cached metadata of the cluster.
-    pub fn cluster(&self) -> &Cluster {
+    pub(crate) fn cluster(&self) -> &Cluster {
         self.requests.session().cluster()
     }
 
     /// Returns the client session that holds the broker connections and the cached cluster
     /// metadata.
-    pub fn session(&self) -> &Session {
+    pub(crate) fn session(&self) -> &Session {
         self.requests.session()
     }
 
-    pub fn session_mut(&mut self) -> &mut Session {
+    pub(crate) fn session_mut(&mut self) -> &mut Session {
         self.requests.session_mut()
     }
 
     /// Drives the admin client and collects new responses. Responses left over from the previous
     /// tick are dropped, so a caller that missed its response causes the request to be sent again.
-    pub fn tick(&mut self, now: Now, events: &mut Vec<Event>) {
+    pub(crate) fn tick(&mut self, now: Now, events: &mut Vec<Event>) {
         self.now = now.monotonic;
         self.wall = now.wall;
         self.requests.discard_replies();
@@ -112,19 +111,19 @@ impl Admin {
 
     /// Requests metadata and returns the current metadata epoch. The new metadata has arrived once
     /// the session's epoch is higher.
-    pub fn refresh(&mut self) -> u64 {
+    pub(crate) fn refresh(&mut self) -> u64 {
         self.requests.session_mut().refresh_soon(self.now);
         self.requests.session_mut().tick(self.now);
         self.session().metadata_epoch()
     }
 
     /// Schedules a refresh of the cluster metadata for after the retry backoff.
-    pub fn refresh_after_backoff(&mut self) {
+    pub(crate) fn refresh_after_backoff(&mut self) {
         self.requests.session_mut().refresh_after_backoff(self.now);
     }
 
     /// Returns a topic's partition count, or 0 while the topic is missing.
-    pub fn partitions(&self, topic: &Str) -> Result<i32> {
+    pub(crate) fn partitions(&self, topic: &Str) -> Result<i32> {
         if let Some(info) = self.cluster().topics.get(topic)
             && let Some(error) = info.error
             && !error.is_retriable()
@@ -136,17 +135,20 @@ impl Admin {
 
     /// Returns the partition's leader as a destination for requests, or `None` if the cached
     /// metadata has no leader.
-    pub fn leader(&self, partition: &Partition) -> Option<Destination> {
-        let (topic, index) = partition;
+    pub(crate) fn leader(&self, partition: &TopicPartition) -> Option<Destination> {
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = partition;
         let (id, _) = self.cluster().leader(topic, *index)?;
         Some(Destination::Node(id))
     }
 
     /// Polls a partition's leader for its high watermark. Returns `None` until it has responded.
-    pub fn high_watermark(
+    pub(crate) fn high_watermark(
         &mut self,
         call: &mut Call,
-        partition: &Partition,
+        partition: &TopicPartition,
     ) -> Result<Option<i64>> {
         let ends = self.high_watermarks(call, std::slice::from_ref(partition))?;
         Ok(ends.last().map(|(_, end)| *end))
@@ -157,11 +159,11 @@ impl Admin {
     ///
     /// Last stable offsets would not do: committed records may lie after a zombie's open
     /// transaction.
-    pub fn high_watermarks(
+    pub(crate) fn high_watermarks(
         &mut self,
         call: &mut Call,
-        partitions: &[Partition],
-    ) -> Result<Vec<(Partition, i64)>> {
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<(TopicPartition, i64)>> {
         let topics = if call.is_under_way() {
             Vec::new()
         } else {
@@ -179,7 +181,10 @@ impl Admin {
             for found in &topic.partitions {
                 match ErrorCode::of(found.error_code) {
                     ErrorCode::None => {
-                        ends.push(((topic.name.clone(), found.partition_index), found.offset));
+                        ends.push((
+                            TopicPartition::new(topic.name.clone(), found.partition_index),
+                            found.offset,
+                        ));
                     }
                     error if error.is_retriable() => self.refresh_after_backoff(),
                     error => return Err(refused_request_error(&topic.name, error)),
@@ -190,16 +195,21 @@ impl Admin {
     }
 
     /// Builds the topics of a ListOffsets request for the ends of `partitions`.
-    fn latest_offsets_of(&self, partitions: &[Partition]) -> Vec<ListOffsetsTopic> {
-        let wanted = partitions.iter().map(|(topic, index)| {
-            let partition = ListOffsetsPartition {
-                partition_index: *index,
-                current_leader_epoch: self.cluster().leader_epoch(topic, *index),
-                timestamp: LATEST,
-                ..Default::default()
-            };
-            (topic.clone(), partition)
-        });
+    fn latest_offsets_of(&self, partitions: &[TopicPartition]) -> Vec<ListOffsetsTopic> {
+        let wanted = partitions.iter().map(
+            |TopicPartition {
+                 topic,
+                 partition: index,
+             }| {
+                let partition = ListOffsetsPartition {
+                    partition_index: *index,
+                    current_leader_epoch: self.cluster().leader_epoch(topic, *index),
+                    timestamp: LATEST,
+                    ..Default::default()
+                };
+                (topic.clone(), partition)
+            },
+        );
         grouped(wanted)
             .map(|(name, partitions)| ListOffsetsTopic { name, partitions })
             .collect()
@@ -208,7 +218,7 @@ impl Admin {
     /// Drives one request without blocking, and returns its response once that has arrived. `call`
     /// keeps the request's state between polls. Whenever an attempt is due, `request` builds it and
     /// it is sent to `to`.
-    pub fn poll<R: Request + crate::Shared>(
+    pub(crate) fn poll<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
         to: Option<Destination>,
@@ -223,7 +233,7 @@ impl Admin {
 
     /// Polls `call`, a request to the streams group's coordinator. When it is due, it is built by
     /// `request` and sent. Returns the response, or `None` until one arrives.
-    pub fn poll_group<R: Request + crate::Shared>(
+    pub(crate) fn poll_group<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
         version: i16,
@@ -235,7 +245,7 @@ impl Admin {
     /// Sends a request to the coordinator of `group` and polls for the response, which is `None`
     /// until it arrives. Unlike with [`Self::poll_group`], the group may belong to another
     /// application, which writes this one's input.
-    pub fn poll_group_of<R: Request + crate::Shared>(
+    pub(crate) fn poll_group_of<R: Request + crate::Shared>(
         &mut self,
         group: &Str,
         call: &mut Call,
@@ -252,13 +262,13 @@ impl Admin {
 
     /// Checks the error code of a coordinator's response. Returns false if the request must be
     /// retried.
-    pub fn is_accepted(&mut self, error: ErrorCode) -> Result<bool> {
+    pub(crate) fn is_accepted(&mut self, error: ErrorCode) -> Result<bool> {
         self.is_accepted_by(&self.group_id.clone(), error)
     }
 
     /// Checks the error code in a response from the coordinator of `group`. Returns `true` on
     /// success and `false` if the request should be retried, and fails on a permanent error.
-    pub fn is_accepted_by(&mut self, group: &Str, error: ErrorCode) -> Result<bool> {
+    pub(crate) fn is_accepted_by(&mut self, group: &Str, error: ErrorCode) -> Result<bool> {
         let coordinator = self.others.get_mut(group).unwrap_or(&mut self.coordinator);
         coordinator
             .accepts(error)

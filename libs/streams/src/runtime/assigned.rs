@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_client::{AutoOffsetReset, Consumer};
 use ottla_protocol::Str;
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::deletions::{
     LostTombstoneCheck, check_tables_have_offsets, expect_load, report_recreated,
 };
@@ -51,7 +52,7 @@ enum Phase {
     /// transaction has ended, so the ends of the changelogs are requested after that.
     Offsets(Call),
     /// Reading the offsets topic, for the inputs whose offsets the group lacks.
-    OffsetsTopic(BTreeMap<Partition, Committed>),
+    OffsetsTopic(BTreeMap<TopicPartition, Committed>),
     Restoring(LastCommit),
     Running,
 }
@@ -66,7 +67,7 @@ struct LastCommit {
 
 impl AssignedTask {
     /// Returns whether the task is active or a standby.
-    pub fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> Role {
         if matches!(self.phase, Phase::Standby(_)) {
             Role::Standby
         } else {
@@ -74,14 +75,14 @@ impl AssignedTask {
         }
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
     }
 
     /// Makes an independent copy of the task and its stores. `forks` remembers the store backends
     /// already copied, so that a shared one is copied only once. Returns `None` if a processor or
     /// store cannot be copied.
-    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+    pub(crate) fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             task: self.task.fork(forks)?,
             phase: self.phase.clone(),
@@ -92,7 +93,7 @@ impl AssignedTask {
 
     /// Returns the task's changelog offset and changelog end offset, each summed over its state
     /// stores. Returns `None` if no store has a changelog.
-    pub fn progress(&self, restorer: &Restorer) -> Option<RestoreProgress> {
+    pub(crate) fn progress(&self, restorer: &Restorer) -> Option<RestoreProgress> {
         let task = self.task.id;
         let mut total = None;
         for (id, store) in &self.task.stores {
@@ -103,7 +104,10 @@ impl AssignedTask {
             let end = if self.is_running() {
                 Some(offset)
             } else {
-                restorer.end(&(topic.clone(), task.partition))
+                restorer.end(&TopicPartition {
+                    topic: topic.clone(),
+                    partition: task.partition,
+                })
             };
 
             let total = total.get_or_insert(RestoreProgress {
@@ -143,7 +147,7 @@ impl AssignedTask {
                 return Ok(false);
             }
             let queues = &mut task.inputs.queues;
-            queues.retain(|queue| topics.contains(&queue.partition.0));
+            queues.retain(|queue| topics.contains(&queue.partition.topic));
 
             let Some(commits) = offsets::poll_task_offsets(admin, call, task, true)? else {
                 return Ok(false);
@@ -194,7 +198,7 @@ impl AssignedTask {
             let Some(topic) = &task.plan.changelogs[*id] else {
                 continue;
             };
-            let partition = (topic.clone(), task.id.partition);
+            let partition = TopicPartition::new(topic.clone(), task.id.partition);
             let apply = |store: &mut Store, mut record| {
                 carried_time::restore(&mut record);
                 store.restore(&record)
@@ -203,7 +207,7 @@ impl AssignedTask {
             if was_cleared {
                 let reason = format!(
                     "the store of {topic}-{} may lack deletions, and is built again",
-                    partition.1
+                    partition.partition
                 );
                 events.push(Event::Waiting(reason));
             }
@@ -274,7 +278,10 @@ impl AssignedTask {
     fn stop_restoring(&self, restorer: &mut Restorer) {
         for id in self.task.stores.keys() {
             if let Some(topic) = &self.task.plan.changelogs[*id] {
-                restorer.stop(&(topic.clone(), self.task.id.partition));
+                restorer.stop(&TopicPartition {
+                    topic: topic.clone(),
+                    partition: self.task.id.partition,
+                });
             }
         }
     }
@@ -460,7 +467,7 @@ impl StreamThread {
 /// was created again since their commit in `commits`.
 fn prepare_unread_inputs(
     task: &mut Task,
-    commits: &BTreeMap<Partition, Committed>,
+    commits: &BTreeMap<TopicPartition, Committed>,
     events: &mut Vec<Event>,
 ) {
     for input in 0..task.inputs.queues.len() {
@@ -495,7 +502,7 @@ fn resume_inputs(
         };
         consumer.resume_partition(now, queue.partition.clone(), from, queue.first_epoch);
         if let Some(lanes) = &mut queue.lanes {
-            lanes.add_writers(writer_count(plan, admin, &queue.partition.0));
+            lanes.add_writers(writer_count(plan, admin, &queue.partition.topic));
         }
         sync_consumer_position(consumer, queue);
     }
@@ -530,8 +537,8 @@ fn input_topics(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
 }
 
 /// Returns where to start in an input without a valid offset: `EARLIEST` or `LATEST`.
-pub(super) fn reset_offset(plan: &Plan, input: &Partition) -> Result<i64> {
-    let (topic, partition) = input;
+pub(super) fn reset_offset(plan: &Plan, input: &TopicPartition) -> Result<i64> {
+    let TopicPartition { topic, partition } = input;
     let mut sources = plan.topology.nodes.iter().filter_map(|node| node.source());
     let is_read_from_start = sources.any(|source| {
         source.is_read_from_start && source.topics.iter().any(|name| **name == **topic)

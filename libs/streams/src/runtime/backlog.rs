@@ -28,7 +28,7 @@ pub(super) enum Backlog {
 
 impl Backlog {
     /// Updates the state, after a fetch and before its records are processed.
-    pub fn follow(&mut self, lanes: &Lanes, now: Instant) {
+    pub(crate) fn follow(&mut self, lanes: &Lanes, now: Instant) {
         let caught_up = Self::CaughtUp {
             latest_time: lanes.latest_time(),
         };
@@ -41,12 +41,12 @@ impl Backlog {
         };
     }
 
-    pub fn has_caught_up(self) -> bool {
+    pub(crate) fn has_caught_up(self) -> bool {
         matches!(self, Self::CaughtUp { .. })
     }
 
     /// Returns the moment whose input the merge still waits for.
-    pub fn since(self) -> Option<Instant> {
+    pub(crate) fn since(self) -> Option<Instant> {
         if let Self::Since(since) = self {
             Some(since)
         } else {

@@ -59,7 +59,7 @@ pub(super) enum Writes {
 
 impl Commit {
     /// Returns whether no commit is in progress.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         matches!(self, Self::Idle)
     }
 }
@@ -209,7 +209,10 @@ impl StreamThread {
             let index = assigned.task.id.partition;
             for (id, store) in &mut assigned.task.stores {
                 if let Some(topic) = &self.plan.changelogs[*id]
-                    && let Some(end) = self.writer.ends.remove(&(topic.clone(), index))
+                    && let Some(end) = self.writer.ends.remove(&TopicPartition {
+                        topic: topic.clone(),
+                        partition: index,
+                    })
                 {
                     store.checkpoint.offsets.insert(index, end);
                     store.checkpoint.current_at.insert(index, self.now.wall);
@@ -227,7 +230,7 @@ impl StreamThread {
         let mut leader_epochs = Vec::new();
         for task in self.running_tasks() {
             for position in self.positions_of(task) {
-                let (topic, partition) = position.partition;
+                let TopicPartition { topic, partition } = position.partition;
                 offsets.push((TopicPartition { topic, partition }, position.offset));
                 metadata.push(position.metadata);
                 leader_epochs.push(position.leader_epoch);
@@ -299,7 +302,10 @@ impl StreamThread {
     fn purge(&mut self) {
         let tasks = self.tasks.values();
         for queue in tasks.flat_map(|assigned| &assigned.task.inputs.queues) {
-            let (name, partition_index) = queue.partition.clone();
+            let TopicPartition {
+                topic: name,
+                partition: partition_index,
+            } = queue.partition.clone();
             if self.plan.repartition_topics.contains_key(&name)
                 && let Some(offset @ 1..) = queue.committed
                 && let Some(leader) = self.admin.leader(&queue.partition)

@@ -5,11 +5,12 @@
 //! tombstone is removed until `delete.retention.ms` after that time. From then on the task first
 //! looks through the unread batches, and is sure of its input only if no offset is missing there.
 
-use ottla_log::record::batch_views;
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_record::batch_views;
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::freshness::{TombstoneRetention, Verdict};
 use super::offsets::{MetadataValues, OTHER_TOPIC, topic_id_entry};
 use super::{Event, refused_request_error};
@@ -52,7 +53,7 @@ struct GapSearch {
 impl LostTombstoneCheck {
     /// Creates a check for each of the user's topics that the task reads as a table. Call it once
     /// the task's offsets are loaded.
-    pub fn all_of(task: &Task) -> Vec<Self> {
+    pub(crate) fn all_of(task: &Task) -> Vec<Self> {
         let mut checks = Vec::new();
         for (input, queue) in task.inputs.queues.iter().enumerate() {
             if is_user_table(&task.plan, queue) {
@@ -69,7 +70,12 @@ impl LostTombstoneCheck {
     /// Updates the wall-clock time up to which the task has processed all of an input partition.
     /// Unread tombstones are safe from compaction until `delete.retention.ms` after that time.
     /// `position` is the next offset to process.
-    pub fn follow(&mut self, admin: &mut Admin, task: &mut Task, position: Option<i64>) -> Result {
+    pub(crate) fn follow(
+        &mut self,
+        admin: &mut Admin,
+        task: &mut Task,
+        position: Option<i64>,
+    ) -> Result {
         let queue = &mut task.inputs.queues[self.input];
         let read_at = queue.read_at.get_or_insert(admin.wall);
         let Some(retention_ms) = self.retention.poll_ms(admin, &queue.partition)? else {
@@ -100,7 +106,7 @@ impl LostTombstoneCheck {
 
     /// Tells whether the partition may be fetched from `offset`, which is false only while the
     /// search for gaps runs. A gap is reported in `events`.
-    pub fn allows(
+    pub(crate) fn allows(
         &mut self,
         admin: &mut Admin,
         task: &Task,
@@ -120,7 +126,10 @@ impl LostTombstoneCheck {
             return Ok(verdict == Verdict::Fresh);
         }
 
-        let (topic, index) = &queue.partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = &queue.partition;
         events.push(report_old_rows(&format!(
             "{topic}-{index} may have lost unread deletions: it was compacted after offset {offset}, \
              which has been unread for longer than delete.retention.ms"
@@ -160,7 +169,7 @@ impl GapSearch {
     /// tombstones may have been lost. Returns `Stale` at a gap, `Fresh` at the end without a gap,
     /// and `Unknown` until then. It uses raw Fetch requests, since the markers and aborted records
     /// that a consumer skips would look like gaps.
-    fn poll(&mut self, admin: &mut Admin, partition: &Partition) -> Result<Verdict> {
+    fn poll(&mut self, admin: &mut Admin, partition: &TopicPartition) -> Result<Verdict> {
         let from = self.next;
         let leader = admin.leader(partition);
         let request = || fetch_request(partition, from);
@@ -181,7 +190,7 @@ impl GapSearch {
                 admin.refresh_after_backoff();
                 return Ok(Verdict::Unknown);
             }
-            error => return Err(refused_request_error(&partition.0, error)),
+            error => return Err(refused_request_error(&partition.topic, error)),
         }
 
         let bytes = data.records.bytes().cloned().unwrap_or_default();
@@ -235,7 +244,10 @@ pub(super) fn expect_load(task: &mut Task, input: usize, is_replacement: bool) -
 /// Builds the event that reports an input topic as deleted and recreated. The new topic has no
 /// tombstones for the rows that a table has taken from the old one.
 pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Event {
-    let (topic, index) = &queue.partition;
+    let TopicPartition {
+        topic,
+        partition: index,
+    } = &queue.partition;
     if was_read && is_table(plan, queue) {
         return report_old_rows(&format!(
             "the topic {topic} was created again, and is read from its start"
@@ -259,7 +271,10 @@ pub(super) fn check_tables_have_offsets(
     let mut reports = Vec::new();
     for input in 0..task.inputs.queues.len() {
         let queue = &task.inputs.queues[input];
-        let (topic, index) = &queue.partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = &queue.partition;
         if queue.committed.is_some() || !is_user_table(plan, queue) {
             continue;
         }
@@ -331,7 +346,7 @@ pub(super) fn is_table(plan: &Plan, queue: &Queue) -> bool {
 
 /// Tells whether `queue` reads a table from a topic of the user's, not from a repartition topic.
 fn is_user_table(plan: &Plan, queue: &Queue) -> bool {
-    is_table(plan, queue) && !plan.repartition_topics.contains_key(&queue.partition.0)
+    is_table(plan, queue) && !plan.repartition_topics.contains_key(&queue.partition.topic)
 }
 
 /// Builds the report on a table whose topic no longer has all tombstones, for the reason `cause`.
@@ -342,8 +357,11 @@ fn report_old_rows(cause: &str) -> Event {
 }
 
 /// Builds a Fetch request for up to `FETCH_BYTES` of one partition, from `fetch_offset` on.
-fn fetch_request(input: &Partition, fetch_offset: i64) -> FetchRequest {
-    let (topic, index) = input;
+fn fetch_request(input: &TopicPartition, fetch_offset: i64) -> FetchRequest {
+    let TopicPartition {
+        topic,
+        partition: index,
+    } = input;
     let partition = FetchPartition {
         partition: *index,
         fetch_offset,

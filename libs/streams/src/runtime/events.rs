@@ -75,7 +75,7 @@ pub(super) struct WaitReason(pub Option<String>);
 
 impl WaitReason {
     /// Sets or clears the reason for waiting, and emits `Event::Waiting` if it is a new one.
-    pub fn set(&mut self, reason: Option<String>, events: &mut Vec<Event>) {
+    pub(crate) fn set(&mut self, reason: Option<String>, events: &mut Vec<Event>) {
         if self.0 == reason {
             return;
         }

@@ -60,7 +60,7 @@ impl Fencing {
     /// Creates the state with which a stream thread fences the producers of threads that it
     /// replaces, to keep their delayed writes out of table topics. Under exactly-once it covers no
     /// topics, since transactions do the fencing.
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         let topics = if plan.settings.is_exactly_once {
             Vec::new()
         } else {
@@ -75,7 +75,7 @@ impl Fencing {
     /// Remembers the stream thread's producer id, and fails if it later changes or is lost, as
     /// happens when the producer is fenced. Retrying under a new id would let stale writes bypass
     /// the fencing.
-    pub fn follow_producer(&mut self, producer: &Producer) -> Result<(), ThreadError> {
+    pub(crate) fn follow_producer(&mut self, producer: &Producer) -> Result<(), ThreadError> {
         if self.topics.is_empty() {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Fencing {
     /// Tells whether the task may produce output yet. Where fencing applies, it must first commit
     /// its producer's id, so that the task's next owner can fence off this producer's delayed
     /// writes.
-    pub fn may_write(&self, task: TaskId) -> bool {
+    pub(crate) fn may_write(&self, task: TaskId) -> bool {
         self.topics.is_empty()
             || self.is_refused
             || matches!(
@@ -104,7 +104,7 @@ impl Fencing {
     /// Learns which earlier producers must be fenced before a starting task writes, so that their
     /// delayed writes are refused. Their ids come from `marks`, the metadata of the task's last
     /// offset commit. Call it only while no commit is in progress.
-    pub fn inherit(&mut self, admin: &Admin, task: TaskId, marks: &MetadataValues) {
+    pub(crate) fn inherit(&mut self, admin: &Admin, task: TaskId, marks: &MetadataValues) {
         if self.topics.is_empty() {
             return;
         }
@@ -134,7 +134,7 @@ impl Fencing {
     /// Returns the entry for `task`'s offset commit metadata that names this thread's producer id
     /// as the task's owner. The task's next owner uses it to fence that producer. Returns `None`
     /// unless this thread has claimed the task.
-    pub fn claim_mark(&self, admin: &Admin, task: TaskId) -> Option<String> {
+    pub(crate) fn claim_mark(&self, admin: &Admin, task: TaskId) -> Option<String> {
         let is_claimed = matches!(
             self.claims.get(&task),
             Some(ClaimState::Committing | ClaimState::Committed)
@@ -149,7 +149,7 @@ impl Fencing {
     /// Returns the offset commit metadata that tells a task's next owner which earlier producers to
     /// fence. Each entry's key holds a producer id, and its value is the time at which the entry
     /// expires. The latest come first, since the metadata may lack room for all.
-    pub fn predecessor_marks(&self, admin: &Admin) -> Vec<MetadataEntry> {
+    pub(crate) fn predecessor_marks(&self, admin: &Admin) -> Vec<MetadataEntry> {
         let mut marks = Vec::new();
         for (id, expiry) in &self.predecessors {
             let name = format!("{}{id}", cluster_prefix(admin, PREDECESSOR));

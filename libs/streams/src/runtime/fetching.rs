@@ -1,11 +1,11 @@
 //! Records go from the consumer into the queues of the running tasks.
 
+use ottla_base::ids::TopicPartition;
 use ottla_client::consumer::{Gap, GapCause};
 use ottla_client::partitioner::partition_for_key;
 use ottla_client::{Consumer, ConsumerRecord};
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 
-use super::admin::Partition;
 use super::assigned::{AssignedTask, reset_offset};
 use super::deletions::{expect_load, report_recreated, was_read};
 use super::restorer::{EARLIEST, by_partition, out_of_range};
@@ -85,7 +85,11 @@ impl StreamThread {
     }
 
     /// Queues a partition's fetched records in the task that reads it.
-    fn enqueue(&mut self, partition: &Partition, records: impl Iterator<Item = ConsumerRecord>) {
+    fn enqueue(
+        &mut self,
+        partition: &TopicPartition,
+        records: impl Iterator<Item = ConsumerRecord>,
+    ) {
         let reader = self.tasks.values_mut().find_map(|assigned| {
             let mut queues = assigned.task.inputs.queues.iter();
             let input = queues.position(|queue| queue.partition == *partition)?;
@@ -97,7 +101,10 @@ impl StreamThread {
         let queue = &mut assigned.task.inputs.queues[input];
         queue.has_fetched = true;
 
-        let (topic, index) = partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = partition;
         let partition_count = self.admin.cluster().partition_count(topic);
         let source = self.plan.topology.nodes[queue.source].source();
         let checks_keys = partition_count > 1
@@ -163,7 +170,7 @@ impl StreamThread {
 
                 let queue = &mut task.inputs.queues[input];
                 if let Some(lanes) = &mut queue.lanes {
-                    lanes.add_writers(writer_count(&self.plan, &self.admin, &partition.0));
+                    lanes.add_writers(writer_count(&self.plan, &self.admin, &partition.topic));
                 }
                 sync_consumer_position(&mut self.consumer, queue);
             }
@@ -181,13 +188,17 @@ impl AssignedTask {
         let internal = &self.task.plan.repartition_topics;
         let misplaced = queues.iter().find(|queue| queue.hashed_keys.is_none())?;
         let uses_murmur2 = |queue: &Queue| {
-            queue.hashed_keys >= Some(HASHED_KEYS_MIN) || internal.contains_key(&queue.partition.0)
+            queue.hashed_keys >= Some(HASHED_KEYS_MIN)
+                || internal.contains_key(&queue.partition.topic)
         };
         if !queues.iter().any(uses_murmur2) {
             return None;
         }
 
-        let (topic, index) = &misplaced.partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = &misplaced.partition;
         self.has_reported_partitioner = true;
         Some(Event::Skipped(Error::partition_mismatch(format!(
             "{topic}-{index} has keys that the partitioner murmur2 puts elsewhere, so the join misses rows"
@@ -196,8 +207,11 @@ impl AssignedTask {
 }
 
 /// Builds the report on an input whose log no longer has `offset`.
-fn report_out_of_range(partition: &Partition, offset: i64) -> Event {
-    let (topic, index) = partition;
+fn report_out_of_range(partition: &TopicPartition, offset: i64) -> Event {
+    let TopicPartition {
+        topic,
+        partition: index,
+    } = partition;
     Event::Skipped(ErrorKind::Cluster.because(format!(
         "{topic}-{index} may have lost unread records: offset {offset} is no longer in the log"
     )))

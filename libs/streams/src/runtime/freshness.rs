@@ -5,13 +5,14 @@
 //! a checkpoint holds the time at which its offset was last the end, and a reader that stays asks
 //! for the end again well before that time is too old.
 
+use ottla_base::ids::TopicPartition;
 use ottla_client::Destination;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use crate::Result;
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -64,10 +65,10 @@ impl FreshnessCheck {
     /// Decides whether a reader at `offset` may have missed deletions, because compaction removed
     /// their tombstones before it read them. `current_at` is the wall-clock time at which the
     /// reader was last caught up. It is advanced when the reader catches up again.
-    pub fn judge(
+    pub(crate) fn judge(
         &mut self,
         admin: &mut Admin,
-        partition: &Partition,
+        partition: &TopicPartition,
         offset: Option<i64>,
         current_at: &mut i64,
     ) -> Result<Verdict> {
@@ -122,7 +123,11 @@ impl FreshnessCheck {
 impl TombstoneRetention {
     /// Polls for the topic's `delete.retention.ms`, and returns `None` until a broker has
     /// responded. It is `u64::MAX` for a topic that is not compacted.
-    pub fn poll_ms(&mut self, admin: &mut Admin, partition: &Partition) -> Result<Option<u64>> {
+    pub(crate) fn poll_ms(
+        &mut self,
+        admin: &mut Admin,
+        partition: &TopicPartition,
+    ) -> Result<Option<u64>> {
         if self.retention_ms.is_some() {
             return Ok(self.retention_ms);
         }
@@ -130,7 +135,7 @@ impl TombstoneRetention {
         let request = || DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
-                resource_name: partition.0.clone(),
+                resource_name: partition.topic.clone(),
                 configuration_keys: Some(vec![CLEANUP_POLICY.into(), DELETE_RETENTION.into()]),
             }],
             ..Default::default()

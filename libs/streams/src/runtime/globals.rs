@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::ids::TopicPartition;
 use ottla_client::ConsumerRecord;
 
 use super::Event;
@@ -22,7 +23,7 @@ pub(super) struct Globals {
 
 impl Globals {
     /// Opens this thread's copy of each global store. Fails if another instance uses the storage.
-    pub fn open(plan: &Plan, storage: &dyn Storage, thread: usize) -> Result<Self> {
+    pub(crate) fn open(plan: &Plan, storage: &dyn Storage, thread: usize) -> Result<Self> {
         let owner = format!("global_{thread}");
         let mut stores = BTreeMap::new();
         for global in &plan.globals {
@@ -41,7 +42,7 @@ impl Globals {
 
     /// Copies the global stores for a clone of the Streams instance, or returns `None` if one
     /// cannot be copied. `forks` remembers the copies, so that a shared store is copied only once.
-    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+    pub(crate) fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             stores: forks.fork_stores(&self.stores)?,
             obstacle: self.obstacle.clone(),
@@ -51,7 +52,7 @@ impl Globals {
 
     /// Applies fetched records to the global stores, and marks them as loaded once all have caught
     /// up.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         plan: &Plan,
         restorer: &mut Restorer,
@@ -71,7 +72,9 @@ impl Globals {
                 }
             };
 
-            for partition in (0..count).map(|index| (global.topic.clone(), index)) {
+            for partition in
+                (0..count).map(|index| TopicPartition::new(global.topic.clone(), index))
+            {
                 let is_cleared = restorer.follow(admin, &partition, store, |store, record| {
                     if let Some(error) = update_global(plan, global, store, record)? {
                         events.push(Event::Skipped(error));

@@ -82,7 +82,7 @@ enum MembershipPhase {
 impl Member {
     /// Creates the state of a streams group member that has not joined yet. `id` is its member id,
     /// and `process_id` identifies its application instance.
-    pub fn new(id: Uuid, process_id: Uuid) -> Self {
+    pub(crate) fn new(id: Uuid, process_id: Uuid) -> Self {
         Self {
             id: id.to_string().into(),
             process_id: process_id.to_string().into(),
@@ -93,7 +93,7 @@ impl Member {
 
     /// Begins leaving the group and clears the target assignment, unless the member has already
     /// left.
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         if self.phase != MembershipPhase::Left {
             self.phase = MembershipPhase::Leave;
             self.target = Tasks::new();
@@ -101,36 +101,36 @@ impl Member {
     }
 
     /// Tells whether this stream thread is still joining its group.
-    pub fn is_joining(&self) -> bool {
+    pub(crate) fn is_joining(&self) -> bool {
         self.phase == MembershipPhase::Join
     }
 
     /// Tells whether this member has finished leaving its group.
-    pub fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.phase == MembershipPhase::Left
     }
 
     /// Tells whether the member is still certain to own its tasks. Once its lease has expired, the
     /// group may have reassigned them without the member knowing.
-    pub fn has_lease(&self, now: Instant) -> bool {
+    pub(crate) fn has_lease(&self, now: Instant) -> bool {
         now < self.lease_end
     }
 
     /// Tells whether the coordinator has assigned `task` to this member as an active task.
-    pub fn is_assigned_active(&self, task: TaskId) -> bool {
+    pub(crate) fn is_assigned_active(&self, task: TaskId) -> bool {
         self.target.get(&task) == Some(&Role::Active)
     }
 
     /// Tells whether the streams group member is stable: it has joined, nothing blocks its
     /// assignment, and the tasks in `owned` are exactly those assigned to it.
-    pub fn is_stable(&self, owned: &Tasks) -> bool {
+    pub(crate) fn is_stable(&self, owned: &Tasks) -> bool {
         self.phase == MembershipPhase::Stay && self.obstacle.0.is_none() && self.target == *owned
     }
 
     /// Maintains the thread's membership of its streams group: sends a heartbeat when due, and
     /// handles the response. The heartbeat reports `held`, the tasks that the thread owns.
     /// `progress` is called only when a heartbeat is built.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         plan: &Plan,
         admin: &mut Admin,
@@ -220,7 +220,7 @@ impl Member {
 
     /// Starts rejoining the streams group. Meanwhile the member's tasks become standbys, which
     /// keeps their state stores until the new assignment is known.
-    pub fn rejoin(&mut self) {
+    pub(crate) fn rejoin(&mut self) {
         if self.phase == MembershipPhase::Stay {
             // Drop the heartbeat in flight: its response is not the response to the join.
             self.phase = MembershipPhase::Join;

@@ -7,6 +7,7 @@
 //! If only aggregations depend on the order, a record waits no longer than that for records that
 //! are not written yet. It is then processed, and the stream time stays with the input behind.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 
 use super::Event;
@@ -84,7 +85,7 @@ impl ProcessedTimeTracker {
 impl InputMerge {
     /// Caps the task's stream time at the oldest timestamp that its out-of-order inputs may still
     /// deliver, so that windows do not close too early.
-    pub fn follow_progress(&mut self, task: &mut Task, now: Instant) {
+    pub(crate) fn follow_progress(&mut self, task: &mut Task, now: Instant) {
         let disorder = disorder_causes(task);
         let idle_ms = task.plan.settings.watermark_idle_ms;
         self.input_time = i64::MAX;
@@ -113,7 +114,7 @@ impl InputMerge {
     }
 
     /// Emits the results of windows that hold only records from the future, once they are due.
-    pub fn close_future_windows(&mut self, task: &mut Task, now: Instant) -> Result {
+    pub(crate) fn close_future_windows(&mut self, task: &mut Task, now: Instant) -> Result {
         if !self.future.observe(task, now) || !emits_on_close(task) {
             return Ok(());
         }
@@ -158,7 +159,7 @@ impl InputMerge {
 
     /// Processes the earliest record, by time, among the task's input queues. Returns false if no
     /// record can be processed yet.
-    pub fn process_next(&mut self, task: &mut Task, now: Instant) -> Result<bool> {
+    pub(crate) fn process_next(&mut self, task: &mut Task, now: Instant) -> Result<bool> {
         let since = self.stall.take().map_or(now, |stall| stall.since);
         let mut oldest: Option<Candidate> = None;
         let mut has_silent = false;
@@ -214,14 +215,14 @@ impl InputMerge {
 
     /// Returns a `Waiting` event if the task has been held up for `PATIENCE_MS` by an input topic
     /// that may still deliver older records. Each wait is reported only once.
-    pub fn report(&mut self, task: &Task, now: Instant) -> Option<Event> {
+    pub(crate) fn report(&mut self, task: &Task, now: Instant) -> Option<Event> {
         let Stall { input, since } = self.stall?;
         if now.ms_since(since) < PATIENCE_MS || self.reported == Some(since) {
             return None;
         }
 
         self.reported = Some(since);
-        let (topic, _) = &task.inputs.queues[input].partition;
+        let TopicPartition { topic, .. } = &task.inputs.queues[input].partition;
         let reason = format!("task {} may still get older records from {topic}", task.id);
         Some(Event::Waiting(reason))
     }

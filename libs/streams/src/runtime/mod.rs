@@ -33,8 +33,8 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::IntoTree as _;
 use ottla_client::{Consumer, LinkEffect, LinkEvent, LinkId, Session};
-use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::Compressors;
 
 use self::admin::Admin;
 use self::assigned::AssignedTask;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ottla_base::ids::grouped;
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::IntoTree as _;
 use ottla_client::partitioner::murmur2;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_protocol::{Str, Uuid};
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::deletions::{is_table, was_read};
 use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
@@ -52,7 +52,7 @@ pub(super) const OTHER_TOPIC: &str = "table";
 /// The offset to commit for an input partition, which is the next one to process, with its leader
 /// epoch and metadata.
 pub(super) struct Position {
-    pub partition: Partition,
+    pub partition: TopicPartition,
     pub topic_id: Uuid,
     pub offset: i64,
     pub leader_epoch: i32,
@@ -80,7 +80,7 @@ pub(super) struct MetadataEntry {
 }
 
 impl MetadataEntry {
-    pub fn new(name: impl Into<String>, value: i64) -> Self {
+    pub(crate) fn new(name: impl Into<String>, value: i64) -> Self {
         Self {
             name: name.into(),
             value,
@@ -95,13 +95,13 @@ pub(super) struct MetadataValues(BTreeMap<String, i64>);
 
 impl MetadataValues {
     /// Returns the number stored under `name` in a committed offset's metadata.
-    pub fn get(&self, name: &str) -> Option<i64> {
+    pub(crate) fn get(&self, name: &str) -> Option<i64> {
         self.0.get(name).copied()
     }
 
     /// Returns `(n, value)` for each entry of the commit metadata whose name is `prefix` followed
     /// by a number `n`.
-    pub fn numbered(&self, prefix: &str) -> Vec<(i64, i64)> {
+    pub(crate) fn numbered(&self, prefix: &str) -> Vec<(i64, i64)> {
         let number = |name: &str| name.strip_prefix(prefix)?.parse::<i64>().ok();
         self.0
             .iter()
@@ -133,18 +133,18 @@ impl MetadataValues {
     /// Returns the event time that the task's inputs had safely reached, as saved in an offset
     /// commit's metadata. Unlike stream time, it is not raised by a single producer whose clock
     /// runs ahead.
-    pub fn steady_time(&self) -> Option<i64> {
+    pub(crate) fn steady_time(&self) -> Option<i64> {
         self.get(STEADY_TIME)
     }
 
     /// Returns the timestamp of the task's last record, if that lay in the future.
-    pub fn future_time(&self) -> Option<i64> {
+    pub(crate) fn future_time(&self) -> Option<i64> {
         self.get(FUTURE_TIME)
     }
 
     /// Returns the end offset of the store's changelog as recorded in the commit's metadata, or 0
     /// if none was.
-    pub fn changelog_end(&self, store: &Store) -> i64 {
+    pub(crate) fn changelog_end(&self, store: &Store) -> i64 {
         self.get(&changelog_id(store)).unwrap_or(0)
     }
 }
@@ -153,7 +153,7 @@ impl Committed {
     /// Creates the committed position of a stream task's input partition. `metadata` is the offset
     /// commit's metadata string, from which the task's stream time and other saved values are
     /// decoded.
-    pub fn new(offset: i64, leader_epoch: i32, metadata: &str, admin: &Admin) -> Self {
+    pub(crate) fn new(offset: i64, leader_epoch: i32, metadata: &str, admin: &Admin) -> Self {
         let mut committed = Self {
             offset,
             leader_epoch,
@@ -175,7 +175,7 @@ impl Committed {
     /// Returns the committing task's output watermark: the oldest timestamp that it may still emit
     /// from its state stores. Returns `None` if the task uses no watermarks. A commit by an older
     /// release has none stored and gives `i64::MAX`, so that no downstream task waits for it.
-    pub fn output_time(&self) -> Option<i64> {
+    pub(crate) fn output_time(&self) -> Option<i64> {
         self.topic_id
             .map(|_| self.marks.get(OUTPUT_TIME).unwrap_or(i64::MAX))
     }
@@ -238,7 +238,7 @@ pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
 /// recreated topic is noticed. The key differs by topic, since Java merges the metadata of a
 /// task's inputs.
 pub(super) fn topic_id_entry(admin: &Admin, kind: &str, queue: &Queue) -> MetadataEntry {
-    let topic_hash = murmur2(queue.partition.0.as_bytes());
+    let topic_hash = murmur2(queue.partition.topic.as_bytes());
     let name = format!("{}{topic_hash:x}", cluster_prefix(admin, kind));
     MetadataEntry::new(name, queue.topic_id.as_u128() as i64 & i64::MAX)
 }
@@ -367,7 +367,7 @@ pub(super) fn poll_task_offsets(
     call: &mut Call,
     task: &Task,
     require_stable: bool,
-) -> Result<Option<BTreeMap<Partition, Committed>>> {
+) -> Result<Option<BTreeMap<TopicPartition, Committed>>> {
     let queues = task.inputs.queues.iter();
     let partitions: Vec<_> = queues.map(|queue| queue.partition.clone()).collect();
     let group = admin.group_id.clone();
@@ -379,7 +379,7 @@ pub(super) fn poll_task_offsets(
 /// entry's largest value.
 pub(super) fn restore_stream_times(
     task: &mut Task,
-    commits: &BTreeMap<Partition, Committed>,
+    commits: &BTreeMap<TopicPartition, Committed>,
 ) -> MetadataValues {
     let mut marks = MetadataValues::default();
     for commit in commits.values() {
@@ -406,12 +406,12 @@ pub(super) fn restore_stream_times(
 pub(super) fn restore_committed(
     admin: &Admin,
     task: &mut Task,
-    commits: &BTreeMap<Partition, Committed>,
+    commits: &BTreeMap<TopicPartition, Committed>,
 ) -> MetadataValues {
     let marks = restore_stream_times(task, commits);
     let order = &task.plan.order;
     for queue in &mut task.inputs.queues {
-        let topic = &queue.partition.0;
+        let topic = &queue.partition.topic;
         let info = admin.cluster().topics.get(topic);
         queue.topic_id = info.map(|info| info.id).unwrap_or_default();
 
@@ -447,15 +447,15 @@ pub(super) fn poll_group_offsets(
     admin: &mut Admin,
     group: &Str,
     call: &mut Call,
-    partitions: &[Partition],
+    partitions: &[TopicPartition],
     require_stable: bool,
-) -> Result<Option<BTreeMap<Partition, Committed>>> {
+) -> Result<Option<BTreeMap<TopicPartition, Committed>>> {
     if partitions.is_empty() {
         return Ok(Some(BTreeMap::new()));
     }
 
     let response = admin.poll_group_of(group, call, 7, |group_id| {
-        let topics = grouped(partitions.iter().cloned()).map(|(name, partition_indexes)| {
+        let topics = ottla_base::ids::by_topic(partitions).map(|(name, partition_indexes)| {
             OffsetFetchRequestTopic {
                 name,
                 partition_indexes,
@@ -488,7 +488,10 @@ pub(super) fn poll_group_offsets(
             }
             let metadata = partition.metadata.as_deref().unwrap_or_default();
             let commit = Committed::new(offset, partition.committed_leader_epoch, metadata, admin);
-            commits.insert((topic.name.clone(), partition.partition_index), commit);
+            commits.insert(
+                TopicPartition::new(topic.name.clone(), partition.partition_index),
+                commit,
+            );
         }
     }
     Ok(Some(commits))

@@ -11,11 +11,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::ids::TopicPartition;
 use ottla_client::Destination;
 use ottla_client::topic_creation::{CreationResult, create_topic_request};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::offsets::{Committed, Position};
 use super::restorer::Restorer;
 use super::{Event, refused_request_error};
@@ -49,7 +50,7 @@ impl OffsetsTopic {
     /// Deep-copies this handle, including its store of the offsets read so far, when a Streams
     /// instance is cloned. `forks` ensures that a shared store is copied only once. Returns `None`
     /// if the store cannot be copied.
-    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+    pub(crate) fn fork(&self, forks: &mut Forks) -> Option<Self> {
         let contents = match &self.contents {
             Some(store) => Some(store.fork(forks)?),
             None => None,
@@ -63,14 +64,14 @@ impl OffsetsTopic {
 
     /// Returns whether `ottla.offsets.topic` is set. That topic keeps a copy of the group's
     /// committed offsets which does not expire.
-    pub fn is_used(&self) -> bool {
+    pub(crate) fn is_used(&self) -> bool {
         self.name.is_some()
     }
 
     /// Creates the application's own topic for saving its offsets, if it is missing. Returns true
     /// once tasks may start, because the topic exists or its creation was refused. After a refusal,
     /// tasks run without the topic until a retry succeeds.
-    pub fn ensure(
+    pub(crate) fn ensure(
         &mut self,
         plan: &Plan,
         admin: &mut Admin,
@@ -123,21 +124,24 @@ impl OffsetsTopic {
 
     /// Prepares to read the topic that backs up the group's committed offsets. Discards the topic's
     /// cached end offset, so that [`Self::complete`] waits for everything written so far.
-    pub fn begin_reading(&self, restorer: &mut Restorer) {
+    pub(crate) fn begin_reading(&self, restorer: &mut Restorer) {
         if let Some(name) = &self.name {
-            restorer.forget_end(&(name.clone(), 0));
+            restorer.forget_end(&TopicPartition {
+                topic: name.clone(),
+                partition: 0,
+            });
         }
     }
 
     /// Adds an entry to `offsets` for each of the task's input partitions that lacks a committed
     /// offset, if this topic holds a backup of it. Returns false, and adds nothing, until the topic
     /// has been read to its end.
-    pub fn complete(
+    pub(crate) fn complete(
         &mut self,
         admin: &mut Admin,
         restorer: &mut Restorer,
         task: &Task,
-        offsets: &mut BTreeMap<Partition, Committed>,
+        offsets: &mut BTreeMap<TopicPartition, Committed>,
     ) -> Result<bool> {
         let Some(name) = &self.name else {
             return Ok(true);
@@ -151,7 +155,7 @@ impl OffsetsTopic {
             }
         };
 
-        let partition = (name.clone(), 0);
+        let partition = TopicPartition::new(name.clone(), 0);
         let mut unreported = Vec::new();
         restorer.follow(admin, &partition, store, |store, record| {
             store.restore(&record)
@@ -180,17 +184,20 @@ impl OffsetsTopic {
 
     /// Stops reading the topic that backs up the group's committed offsets (`ottla.offsets.topic`),
     /// and discards what was read.
-    pub fn end_reading(&mut self, restorer: &mut Restorer) {
+    pub(crate) fn end_reading(&mut self, restorer: &mut Restorer) {
         if self.contents.take().is_some()
             && let Some(name) = &self.name
         {
-            restorer.stop(&(name.clone(), 0));
+            restorer.stop(&TopicPartition {
+                topic: name.clone(),
+                partition: 0,
+            });
         }
     }
 
     /// Builds the records that back up the given input offsets in `ottla.offsets.topic`, where they
     /// outlive the group's offset retention. The output is empty if that topic is not configured.
-    pub fn records(&self, positions: impl Iterator<Item = Position>) -> Output {
+    pub(crate) fn records(&self, positions: impl Iterator<Item = Position>) -> Output {
         let mut output = Output::default();
         let Some(name) = &self.name else {
             return output;
@@ -237,7 +244,12 @@ pub fn value(topic_id: Uuid, offset: i64, leader_epoch: i32, metadata: &str) -> 
 }
 
 /// Returns the key under which a partition's offset is saved.
-pub fn key((topic, index): &(Str, i32)) -> String {
+pub fn key(
+    TopicPartition {
+        topic,
+        partition: index,
+    }: &TopicPartition,
+) -> String {
     format!("{topic}-{index}")
 }
 

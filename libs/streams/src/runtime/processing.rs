@@ -2,7 +2,7 @@
 
 use ottla_base::time::Instant;
 use ottla_client::Consumer;
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 
 use super::assigned::{AssignedTask, running_mut};
 use super::merge::Stall;
@@ -38,7 +38,7 @@ struct Turn {
 impl ProcessingLimit {
     /// Adjusts how many records a task may process in one turn, after a tick in which the thread
     /// was busy. The limit doubles if that tick took less than `TICK_MS_MAX`, and otherwise halves.
-    pub fn adapt(&mut self, last_tick_ms: i64) {
+    pub(crate) fn adapt(&mut self, last_tick_ms: i64) {
         if self.is_busy {
             self.is_busy = false;
             if last_tick_ms < TICK_MS_MAX {
@@ -173,7 +173,7 @@ impl StreamThread {
 
 impl AssignedTask {
     /// Returns the wait of the task's merge for an input, if there is one.
-    pub fn stall(&self) -> Option<Stall> {
+    pub(crate) fn stall(&self) -> Option<Stall> {
         self.merge?.stall
     }
 

@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, ConsumerEvent, ConsumerRecord};
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::commit::PENDING_BYTES_MAX;
 use super::freshness::{FreshnessCheck, Verdict};
 use super::{Event, refused_request_error};
@@ -35,7 +36,7 @@ const GATHER_MS_MAX: i64 = 1_000;
 #[derive(Clone)]
 pub(super) struct Restorer {
     pub consumer: Consumer,
-    changelogs: BTreeMap<Partition, Changelog>,
+    changelogs: BTreeMap<TopicPartition, Changelog>,
     /// The number of offsets that follow a commit's last record: with exactly once, its marker.
     pub marker_count: i64,
 }
@@ -69,7 +70,7 @@ struct FetchState {
 impl Restorer {
     /// Creates the restorer of state stores, with a consumer that is not assigned any changelog
     /// yet.
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             consumer: Consumer::assign(settings.restore_consumer.clone(), Vec::new()),
             changelogs: BTreeMap::new(),
@@ -79,7 +80,7 @@ impl Restorer {
 
     /// Fetches and buffers changelog records. Returns true if there is new progress, which
     /// `Self::follow` then applies to the state stores.
-    pub fn tick(&mut self, now: Now, compressors: &Compressors) -> Result<bool> {
+    pub(crate) fn tick(&mut self, now: Now, compressors: &Compressors) -> Result<bool> {
         let before = self.fetch_states();
         self.consumer.tick(now, compressors);
         for partition in out_of_range(&mut self.consumer)? {
@@ -114,14 +115,17 @@ impl Restorer {
     ///
     /// While more are known to follow it commits only now and then, since a backend takes many
     /// sorted writes faster than few.
-    pub fn follow(
+    pub(crate) fn follow(
         &mut self,
         admin: &mut Admin,
-        partition: &Partition,
+        partition: &TopicPartition,
         store: &mut Store,
         mut apply: impl FnMut(&mut Store, ConsumerRecord) -> Result,
     ) -> Result<bool> {
-        let (topic, index) = partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = partition;
         if admin.partitions(topic)? == 0 {
             return Ok(false);
         }
@@ -172,7 +176,7 @@ impl Restorer {
     }
 
     /// Starts to read a changelog at `offset`, or else at its start.
-    fn begin_reading(&mut self, now: Instant, partition: &Partition, offset: Option<i64>) {
+    fn begin_reading(&mut self, now: Instant, partition: &TopicPartition, offset: Option<i64>) {
         let from = offset.unwrap_or(EARLIEST);
         self.consumer.add_partition(now, partition.clone(), from);
         let changelog = Changelog {
@@ -188,7 +192,7 @@ impl Restorer {
     fn evaluate_checkpoint(
         &mut self,
         admin: &mut Admin,
-        partition: &Partition,
+        partition: &TopicPartition,
         store: &mut Store,
     ) -> Result<Verdict> {
         if matches!(store.layout, Layout::Window { .. }) {
@@ -198,7 +202,9 @@ impl Restorer {
             return Ok(Verdict::Fresh);
         };
 
-        let (_, index) = *partition;
+        let TopicPartition {
+            partition: index, ..
+        } = *partition;
         let checkpoint = &mut store.checkpoint;
         let offset = checkpoint
             .offsets
@@ -212,7 +218,7 @@ impl Restorer {
 
     /// Discards the cached end offset of a changelog partition, so that [`Self::has_caught_up`]
     /// requests it again.
-    pub fn forget_end(&mut self, partition: &Partition) {
+    pub(crate) fn forget_end(&mut self, partition: &TopicPartition) {
         if let Some(changelog) = self.changelogs.get_mut(partition) {
             changelog.end = None;
             changelog.call = Call::default();
@@ -223,17 +229,20 @@ impl Restorer {
     ///
     /// A leader that is cut off may not know that it was replaced, and would name an old end.
     /// So an end below `committed_end` is asked for again.
-    pub fn has_caught_up(
+    pub(crate) fn has_caught_up(
         &mut self,
         admin: &mut Admin,
-        partition: &Partition,
+        partition: &TopicPartition,
         committed_end: i64,
         events: &mut Vec<Event>,
     ) -> Result<bool> {
         let Some(changelog) = self.changelogs.get_mut(partition) else {
             return Ok(false);
         };
-        let (topic, index) = partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = partition;
         if changelog.end.is_none() {
             changelog.end = admin.high_watermark(&mut changelog.call, partition)?;
             if changelog.end.is_some_and(|end| end < committed_end) {
@@ -269,19 +278,19 @@ impl Restorer {
     }
 
     /// Returns the end offset of a changelog that is being read, as of the last fetch.
-    pub fn end(&self, partition: &Partition) -> Option<i64> {
+    pub(crate) fn end(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.consumer.position(partition)? + self.consumer.lag(partition)?)
     }
 
     /// Stops reading a changelog partition, and discards its restoration state.
-    pub fn stop(&mut self, partition: &Partition) {
+    pub(crate) fn stop(&mut self, partition: &TopicPartition) {
         self.changelogs.remove(partition);
         self.consumer.remove_partition(partition);
     }
 }
 
 /// Returns the partitions whose offsets are out of range. The consumer's other errors are fatal.
-pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
+pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<TopicPartition>> {
     let mut partitions = Vec::new();
     for event in consumer.take_events() {
         match event {
@@ -289,7 +298,13 @@ pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
             ConsumerEvent::TopicError(topic, error) => {
                 return Err(refused_request_error(topic, error));
             }
-            ConsumerEvent::Corrupt((topic, index), reason) => {
+            ConsumerEvent::Corrupt(
+                TopicPartition {
+                    topic,
+                    partition: index,
+                },
+                reason,
+            ) => {
                 let sentence = format!("{topic}-{index} has a corrupt batch: {reason}");
                 return Err(ErrorKind::Cluster.because(sentence));
             }
@@ -302,7 +317,7 @@ pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
 /// Calls `take` with each run of consecutive records of one partition.
 pub(super) fn by_partition(
     records: Vec<ConsumerRecord>,
-    mut take: impl FnMut(Partition, &mut dyn Iterator<Item = ConsumerRecord>),
+    mut take: impl FnMut(TopicPartition, &mut dyn Iterator<Item = ConsumerRecord>),
 ) {
     let mut records = records.into_iter().peekable();
     while let Some(first) = records.peek() {
@@ -311,7 +326,13 @@ pub(super) fn by_partition(
         let mut run = std::iter::from_fn(|| {
             records.next_if(|record| record.partition == index && record.topic == topic)
         });
-        take((topic.clone(), index), &mut run);
+        take(
+            TopicPartition {
+                topic: topic.clone(),
+                partition: index,
+            },
+            &mut run,
+        );
         // Skip what `take` has left of the run.
         run.for_each(drop);
     }

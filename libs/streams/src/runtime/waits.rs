@@ -1,5 +1,6 @@
 //! [`Wait`]: what keeps a thread from processing its records right now.
 
+use ottla_base::ids::TopicPartition;
 use ottla_protocol::Str;
 
 use super::StreamThread;
@@ -39,7 +40,8 @@ impl StreamThread {
             if let Some(stall) = assigned.stall()
                 && self.now.monotonic.ms_since(stall.since) >= STALL_MS_MIN
             {
-                let (topic, _) = &assigned.task.inputs.queues[stall.input].partition;
+                let TopicPartition { topic, .. } =
+                    &assigned.task.inputs.queues[stall.input].partition;
                 let wait = match self.watermarks.group_behind(own_group, stall.since) {
                     Some(group) => Wait::Upstream(group),
                     None => Wait::OlderRecords(topic.clone()),

@@ -52,7 +52,7 @@ impl StreamThread {
         let task = self.running_tasks().find(|running| running.id == task)?;
         let queues = task.inputs.queues.iter();
         let positions =
-            queues.filter_map(|queue| Some((queue.partition.0.clone(), self.position(queue)?)));
+            queues.filter_map(|queue| Some((queue.partition.topic.clone(), self.position(queue)?)));
         Some(positions.collect())
     }
 

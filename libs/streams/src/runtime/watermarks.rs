@@ -16,13 +16,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 
 use super::StreamThread;
-use super::admin::{Admin, Call, Partition};
+use super::admin::{Admin, Call};
 use super::assigned::AssignedTask;
 use super::merge::needs_progress_polling;
 use super::offsets::{self, Committed};
@@ -66,17 +67,17 @@ struct Round {
     metadata_epoch: Option<u64>,
     /// The groups that have not responded yet.
     groups: BTreeMap<Str, Call>,
-    committed: BTreeMap<Str, BTreeMap<Partition, Committed>>,
+    committed: BTreeMap<Str, BTreeMap<TopicPartition, Committed>>,
     /// The pending ListOffsets requests, one for each leader. They follow the committed offsets.
     lookups: Option<Vec<EndLookup>>,
-    ends: BTreeMap<Partition, i64>,
+    ends: BTreeMap<TopicPartition, i64>,
 }
 
 /// A ListOffsets request for the ends of one leader's partitions.
 #[derive(Clone)]
 struct EndLookup {
     call: Call,
-    partitions: Vec<Partition>,
+    partitions: Vec<TopicPartition>,
 }
 
 /// The tracked progress of a task that writes to another task's input topic. It is used to compute
@@ -168,7 +169,7 @@ impl StreamThread {
         for assigned in self.tasks.values_mut() {
             for queue in &mut assigned.task.inputs.queues {
                 if let Some(lanes) = &mut queue.lanes {
-                    let disorder = self.watermarks.disorder.get(&queue.partition.0);
+                    let disorder = self.watermarks.disorder.get(&queue.partition.topic);
                     lanes.disorder = disorder.copied().unwrap_or_default();
                 }
             }
@@ -215,9 +216,9 @@ impl StreamThread {
         let upstream = stages.flat_map(|stage| partitions(&self.admin, stage));
 
         let wanted = own.chain(upstream).into_set();
-        let with_leaders = wanted.into_iter().filter_map(|(topic, index)| {
-            let (leader, _) = self.admin.cluster().leader(&topic, index)?;
-            Some((leader, (topic, index)))
+        let with_leaders = wanted.into_iter().filter_map(|place| {
+            let (leader, _) = self.admin.cluster().leader(&place.topic, place.partition)?;
+            Some((leader, place))
         });
         grouped(with_leaders)
             .map(|(_, partitions)| EndLookup {
@@ -232,7 +233,7 @@ impl Watermarks {
     /// Creates the tracker of watermarks, which tell each task how far its upstream subtopologies
     /// have advanced in stream time. `foreign` lists the upstream subtopologies that belong to
     /// other applications.
-    pub fn new(plan: &Plan, foreign: &[Stage], admin: &mut Admin) -> Self {
+    pub(crate) fn new(plan: &Plan, foreign: &[Stage], admin: &mut Admin) -> Self {
         let order = &plan.order;
         // Only a task that merges by time follows other applications.
         let mut stages = if order.sources.is_empty() {
@@ -343,7 +344,7 @@ impl Watermarks {
 
     /// Returns the group furthest upstream that has not committed all the input which existed at
     /// `since`, if that is the group of another application.
-    pub fn group_behind(&self, own_group: &str, since: Instant) -> Option<Str> {
+    pub(crate) fn group_behind(&self, own_group: &str, since: Instant) -> Option<Str> {
         let is_behind = |task: &Upstream| task.goal.is_some() && !task.inputs.has_waited(since, 0);
         let mut stages = self.stages.iter().zip(&self.tasks);
         let (stage, _) = stages.find(|(_, tasks)| tasks.iter().any(is_behind))?;
@@ -368,7 +369,7 @@ impl Watermarks {
                 admin.refresh_after_backoff();
                 continue;
             };
-            self.offer_watermarks(plan, admin, round, &queue.partition.0, end, lanes);
+            self.offer_watermarks(plan, admin, round, &queue.partition.topic, end, lanes);
         }
 
         if let Some(merge) = merge
@@ -510,12 +511,12 @@ impl Round {
 
     /// Returns the offset that an upstream subtopology's group has committed for `partition`, as
     /// fetched in this poll.
-    fn committed(&self, stage: &Stage, partition: &Partition) -> Option<&Committed> {
+    fn committed(&self, stage: &Stage, partition: &TopicPartition) -> Option<&Committed> {
         self.committed.get(&stage.group)?.get(partition)
     }
 
     /// Returns the offsets of an upstream task's `inputs`, or `None` if one's end is unknown.
-    fn input_offsets(&self, stage: &Stage, inputs: &[Partition]) -> Option<Vec<InputOffsets>> {
+    fn input_offsets(&self, stage: &Stage, inputs: &[TopicPartition]) -> Option<Vec<InputOffsets>> {
         let offsets = inputs.iter().map(|input| {
             let commit = self.committed(stage, input);
             Some(InputOffsets {
@@ -545,7 +546,7 @@ impl Round {
         &self,
         plan: &Plan,
         stage: &Stage,
-        inputs: &[Partition],
+        inputs: &[TopicPartition],
         sources: &[NodeId],
         wall: i64,
     ) -> i64 {
@@ -562,7 +563,7 @@ impl Round {
     /// Returns the oldest timestamp that an upstream task may still emit from its buffered records,
     /// as of its last commit. `stage` and the partitions `inputs` identify the task. Returns
     /// `i64::MAX` if the stage never buffers records.
-    fn output_watermark(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
+    fn output_watermark(&self, stage: &Stage, inputs: &[TopicPartition]) -> i64 {
         if !stage.holds_records {
             return i64::MAX;
         }
@@ -625,17 +626,19 @@ fn task_count<'a>(admin: &Admin, inputs: impl IntoIterator<Item = &'a Str>) -> u
 }
 
 /// Lists the input partitions of all tasks of the subtopology that `stage` describes.
-fn partitions(admin: &Admin, stage: &Stage) -> Vec<Partition> {
+fn partitions(admin: &Admin, stage: &Stage) -> Vec<TopicPartition> {
     (0..task_count(admin, &stage.inputs) as i32)
         .flat_map(|index| inputs(admin, stage, index))
         .collect()
 }
 
 /// Returns the input partitions of task number `index` in the subtopology that `stage` describes.
-fn inputs(admin: &Admin, stage: &Stage, index: i32) -> Vec<Partition> {
+fn inputs(admin: &Admin, stage: &Stage, index: i32) -> Vec<TopicPartition> {
     let topics = stage
         .inputs
         .iter()
         .filter(|topic| index < partition_count(admin, topic));
-    topics.map(|topic| (topic.clone(), index)).collect()
+    topics
+        .map(|topic| TopicPartition::new(topic.clone(), index))
+        .collect()
 }

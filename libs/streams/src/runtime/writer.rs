@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::producer::{
@@ -10,8 +11,8 @@ use ottla_client::producer::{
     TransactionStatus,
 };
 use ottla_client::{DeliveryError, Producer, Topics};
-use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::Compressors;
 
 use super::fencing::Fencing;
 use super::{Event, ThreadError, refused_request_error};
@@ -57,7 +58,7 @@ pub(super) struct Writer {
     unacknowledged: usize,
     unacknowledged_bytes: usize,
     /// The offset after the last acknowledged record of each partition.
-    pub ends: BTreeMap<(Str, i32), i64>,
+    pub ends: BTreeMap<TopicPartition, i64>,
     /// Whether a record was sent since the last commit.
     pub is_dirty: bool,
     /// The topics that must not lose a record for its timestamp, and have refused one.
@@ -67,7 +68,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Creates the writer of a stream thread's output records. Its producer is transactional if the
     /// plan uses exactly-once processing.
-    pub fn new(plan: &Arc<Plan>, transactional_id: Str, mut rng: Rng) -> Self {
+    pub(crate) fn new(plan: &Arc<Plan>, transactional_id: Str, mut rng: Rng) -> Self {
         let config = plan.settings.producer.clone();
         let timeout_ms = plan.settings.transaction_timeout_ms;
         let transactions = TransactionConfig {
@@ -103,7 +104,7 @@ impl Writer {
     }
 
     /// Replaces the producer with a new one, dropping all records that the old one still held.
-    pub fn replace(&mut self) {
+    pub(crate) fn replace(&mut self) {
         *self = Self {
             generation: self.generation + 1,
             is_aborting: self.is_aborting || self.is_dirty,
@@ -121,17 +122,17 @@ impl Writer {
     }
 
     /// Returns whether the producer is ready and the unacknowledged bytes are below their limit.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.is_ready() && self.unacknowledged_bytes < UNACKNOWLEDGED_BYTES_MAX
     }
 
     /// Returns whether the brokers have responded to every record.
-    pub fn is_acknowledged(&self) -> bool {
+    pub(crate) fn is_acknowledged(&self) -> bool {
         self.unacknowledged == 0
     }
 
     /// Queues the output records for the producer, and counts them as unacknowledged.
-    pub fn send(&mut self, output: Output) {
+    pub(crate) fn send(&mut self, output: Output) {
         let count = output.records().len();
         if count > 0 {
             self.unacknowledged_bytes += count * RECORD_BYTES + output.size();
@@ -143,14 +144,14 @@ impl Writer {
 
     /// Sends the buffered records at once, without waiting for `linger.ms`. Returns true once all
     /// records are acknowledged.
-    pub fn flush(&mut self, now: Now) -> Result<bool, ThreadError> {
+    pub(crate) fn flush(&mut self, now: Now) -> Result<bool, ThreadError> {
         self.hand_over(now)?;
         self.producer.flush();
         Ok(self.is_acknowledged() && self.is_ready())
     }
 
     /// Adds the offsets to the transaction and starts committing it.
-    pub fn commit(&mut self, offsets: GroupOffsets) {
+    pub(crate) fn commit(&mut self, offsets: GroupOffsets) {
         self.is_dirty = true;
         self.producer.begin_transaction();
         if !offsets.offsets.is_empty() {
@@ -160,7 +161,7 @@ impl Writer {
     }
 
     /// Returns whether the transaction's commit has completed. Fails if it was aborted.
-    pub fn has_committed(&self) -> Result<bool, ThreadError> {
+    pub(crate) fn has_committed(&self) -> Result<bool, ThreadError> {
         match self.producer.transaction_status() {
             Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(cause)))) => {
                 let unknown = DeliveryError::Refused(ErrorCode::TransactionAbortable);
@@ -175,7 +176,7 @@ impl Writer {
 
     /// Drives the producer and handles its delivery results. Records the written partitions' end
     /// offsets, and passes failed deliveries to the error handler.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         now: Now,
         compressors: &Compressors,
@@ -210,7 +211,7 @@ impl Writer {
         for last in runs.filter_map(<[_]>::last) {
             match &last.outcome {
                 Ok(written) if written.offset >= 0 => {
-                    let partition = (last.topic.clone(), written.partition);
+                    let partition = TopicPartition::new(last.topic.clone(), written.partition);
                     self.ends.insert(partition, written.offset + 1);
                 }
                 Ok(_) => {}
@@ -222,7 +223,7 @@ impl Writer {
 
     /// Passes the queued output records to the producer, if it is ready. If a record's topic has no
     /// known partition count yet and one is needed, that record and the rest stay queued.
-    pub fn hand_over(&mut self, now: Now) -> Result<(), ThreadError> {
+    pub(crate) fn hand_over(&mut self, now: Now) -> Result<(), ThreadError> {
         if self.outbox.is_empty() || !self.is_ready() {
             return Ok(());
         }

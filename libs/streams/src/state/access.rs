@@ -73,7 +73,7 @@ impl<'a> Stores<'a> {
 
 impl Plan {
     /// Returns the id of the topology's state store called `name`. Fails if there is none.
-    pub fn store_named(&self, name: &str) -> Result<StoreId> {
+    pub(crate) fn store_named(&self, name: &str) -> Result<StoreId> {
         let unknown = || ErrorKind::Topology.because(format!("the topology has no store {name}"));
         self.topology.store_named(name).ok_or_else(unknown)
     }
@@ -107,7 +107,7 @@ impl Access for Writable<'_> {
 
 impl Task {
     /// Returns read-only access to one of this task's state stores.
-    pub fn reader(&self, store: StoreId) -> ReadOnly<'_> {
+    pub(crate) fn reader(&self, store: StoreId) -> ReadOnly<'_> {
         ReadOnly(Stores::new(&self.plan, self), store)
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{Batch, Forks};
 use crate::Result;
 
+/// The lower and the upper bound of serialised keys.
 pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
 /// Keys and values, in the order of the keys.
 pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, V)>> + 'a>;

@@ -31,10 +31,12 @@ impl Batch {
         self.bytes.reserve(bytes);
     }
 
+    /// Returns the number of changes.
     pub fn len(&self) -> usize {
         self.places.len()
     }
 
+    /// Tells whether it holds no change.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }

@@ -70,7 +70,7 @@ struct Entry<Note> {
 }
 
 impl<Note> ByteMap<Note> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             seed: Seed::default(),
             index: HashTable::new(),
@@ -82,19 +82,19 @@ impl<Note> ByteMap<Note> {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Estimates the map's memory: the bytes of all keys and values, plus an overhead of
     /// `entry_bytes` for each entry.
-    pub fn size(&self, entry_bytes: usize) -> usize {
+    pub(crate) fn size(&self, entry_bytes: usize) -> usize {
         self.used_bytes + self.len * entry_bytes
     }
 
     /// Returns the position of the entry for `key` in the map's storage, or `None` if there is no
     /// such entry.
-    pub fn find(&self, key: &[u8]) -> Option<Slot> {
+    pub(crate) fn find(&self, key: &[u8]) -> Option<Slot> {
         if self.is_empty() {
             return None;
         }
@@ -105,12 +105,12 @@ impl<Note> ByteMap<Note> {
     }
 
     /// Returns the key of the entry that `slot` refers to.
-    pub fn key(&self, slot: Slot) -> &[u8] {
+    pub(crate) fn key(&self, slot: Slot) -> &[u8] {
         self.entry(slot).key(&self.bytes)
     }
 
     /// Returns the value of the entry in `slot`, or `None` if the entry has a key but no value.
-    pub fn value(&self, slot: Slot) -> Option<&[u8]> {
+    pub(crate) fn value(&self, slot: Slot) -> Option<&[u8]> {
         let entry = self.entry(slot);
         entry
             .has_value
@@ -119,13 +119,13 @@ impl<Note> ByteMap<Note> {
 
     /// Returns the extra data that the map's user attached to the entry at `slot`, or `None` if the
     /// entry was removed.
-    pub fn note(&self, slot: Slot) -> Option<&Note> {
+    pub(crate) fn note(&self, slot: Slot) -> Option<&Note> {
         self.entry(slot).note.as_ref()
     }
 
     /// Iterates over the entries in the order in which their keys were first inserted. Yields each
     /// entry's handle and its caller-defined metadata (`Note`).
-    pub fn slots(&self) -> impl Iterator<Item = (Slot, &Note)> {
+    pub(crate) fn slots(&self) -> impl Iterator<Item = (Slot, &Note)> {
         self.entries
             .iter()
             .zip(0..)
@@ -133,7 +133,7 @@ impl<Note> ByteMap<Note> {
     }
 
     /// Iterates mutably over the caller's data that is attached to each entry.
-    pub fn notes_mut(&mut self) -> impl Iterator<Item = &mut Note> {
+    pub(crate) fn notes_mut(&mut self) -> impl Iterator<Item = &mut Note> {
         self.entries
             .iter_mut()
             .filter_map(|entry| entry.note.as_mut())
@@ -141,7 +141,7 @@ impl<Note> ByteMap<Note> {
 
     /// Inserts or replaces an entry, with `note` as the caller's data attached to it. If an entry
     /// was replaced, returns its note and the length of its value.
-    pub fn insert(
+    pub(crate) fn insert(
         &mut self,
         key: &[u8],
         value: Option<&[u8]>,
@@ -210,7 +210,7 @@ impl<Note> ByteMap<Note> {
 
     /// Removes the entry at `slot`, and returns the caller-defined metadata (`Note`) stored with
     /// it. Its key and value can still be read through `slot` until the map next changes.
-    pub fn remove(&mut self, slot: Slot) -> Option<Note> {
+    pub(crate) fn remove(&mut self, slot: Slot) -> Option<Note> {
         let entry = &mut self.entries[slot.0 as usize];
         let note = entry.note.take()?;
         self.len -= 1;
@@ -224,7 +224,7 @@ impl<Note> ByteMap<Note> {
     /// Lets range scans skip `key` until it is inserted again, while lookups still find it. This is
     /// an optimisation for tombstones. It has no effect before the sorted index for range scans has
     /// been built.
-    pub fn hide_from_ranges(&mut self, key: &[u8]) {
+    pub(crate) fn hide_from_ranges(&mut self, key: &[u8]) {
         if let Some(slot) = self.order.get_mut().and_then(|order| order.remove(key)) {
             self.entries[slot.0 as usize].is_hidden = true;
         }
@@ -232,7 +232,7 @@ impl<Note> ByteMap<Note> {
 
     /// Keeps only the entries for which `keeps` is true. They are renumbered, so any `Slot`
     /// obtained earlier becomes invalid.
-    pub fn retain(&mut self, keeps: impl Fn(&[u8], &Note) -> bool) {
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&[u8], &Note) -> bool) {
         let mut slots = Vec::with_capacity(self.entries.len());
         let mut numbers = (0..).map(Slot);
         self.entries.retain(|entry| {
@@ -268,7 +268,7 @@ impl<Note> ByteMap<Note> {
     }
 
     /// Removes all entries, but keeps the memory for about as many.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.index.clear();
         self.index
             .shrink_to(2 * self.entries.len(), |bucket| bucket.hash.wide());
@@ -282,7 +282,7 @@ impl<Note> ByteMap<Note> {
     }
 
     /// Returns the entries of a range in key order. The range must not be inverted.
-    pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
+    pub(crate) fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
         let order = self.order.get_or_init(|| {
             self.slots()
                 .map(|(slot, _)| (Bytes::copy_from_slice(self.key(slot)), slot))
@@ -295,7 +295,7 @@ impl<Note> ByteMap<Note> {
 
     /// Tells whether this hash map has a sorted index of its keys. The index is built lazily, by
     /// the first range query.
-    pub fn is_ordered(&self) -> bool {
+    pub(crate) fn is_ordered(&self) -> bool {
         self.order.get().is_some()
     }
 

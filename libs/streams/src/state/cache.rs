@@ -37,7 +37,7 @@ pub(crate) struct WriteContext<H = Headers, M = RecordMetadata> {
 
 impl Cache {
     /// Creates an empty record cache for a state store.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             entries: ByteMap::new(),
             next_number: NonZeroU32::MIN,
@@ -47,19 +47,19 @@ impl Cache {
     }
 
     /// Estimates the memory that the cached entries use, in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.entries.size(ENTRY_BYTES)
     }
 
     /// Returns the cached write of a key, if any. `Some(None)` is a deletion.
-    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.entries
             .find(key)
             .map(|slot| take_sized_field(&mut self.entries.value(slot)?))
     }
 
     /// Iterates over the cached writes whose keys are in `range`. A value of `None` is a deletion.
-    pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
+    pub(crate) fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
         self.entries.range(range).map(|(key, bytes)| {
             (
                 key,
@@ -70,7 +70,7 @@ impl Cache {
 
     /// Caches a write with its timestamp, headers and input offset, replacing any earlier one for
     /// the key. A `value` of `None` is a deletion.
-    pub fn insert(
+    pub(crate) fn insert(
         &mut self,
         key: &[u8],
         value: Option<&[u8]>,
@@ -98,7 +98,7 @@ impl Cache {
     /// Lets range scans skip the cache's tombstone for the deleted `key`. Call it only if neither
     /// the pending writes nor the backing store hold the key. Otherwise scans need the tombstone to
     /// mask the old value.
-    pub fn hide_from_ranges(&mut self, key: &[u8]) {
+    pub(crate) fn hide_from_ranges(&mut self, key: &[u8]) {
         self.entries.hide_from_ranges(key);
     }
 
@@ -122,7 +122,7 @@ impl Cache {
 
     /// Returns the positions of all entries in the cache's map, from the least to the most recently
     /// written.
-    pub fn slots(&self) -> Vec<Slot> {
+    pub(crate) fn slots(&self) -> Vec<Slot> {
         let mut slots: Vec<_> = self
             .entries
             .slots()
@@ -134,7 +134,7 @@ impl Cache {
 
     /// Removes the cached write in `slot`, and returns its key, value and context. The key and
     /// value are copied into `buffer`.
-    pub fn evict<'a>(
+    pub(crate) fn evict<'a>(
         &mut self,
         slot: Slot,
         buffer: &'a mut Vec<u8>,

@@ -35,7 +35,7 @@ pub(crate) enum Layout {
 
 impl Layout {
     /// Returns the retention period of a window or session store, or `None` for other stores.
-    pub fn retention_ms(self) -> Option<i64> {
+    pub(crate) fn retention_ms(self) -> Option<i64> {
         match self {
             Self::KeyValue | Self::Buffer => None,
             Self::Window { retention_ms, .. } | Self::Session { retention_ms } => {
@@ -57,20 +57,20 @@ impl Layout {
 
     /// Extracts the timestamp from a serialised changelog or store key: the start of a window, or
     /// the end of a session. Returns `None` for a store that has neither windows nor sessions.
-    pub fn time(self, key: &[u8]) -> Option<i64> {
+    pub(crate) fn time(self, key: &[u8]) -> Option<i64> {
         let suffix = &key[key.len().checked_sub(self.suffix_bytes())?..];
         suffix.first_chunk().copied().map(i64::from_be_bytes)
     }
 
     /// Returns the number of the time segment that holds `time`. A segment spans half the
     /// retention, and at least `SEGMENT_MS_MIN`.
-    pub fn segment(self, time: i64) -> i64 {
+    pub(crate) fn segment(self, time: i64) -> i64 {
         time.max(0) / (self.retention_ms().unwrap_or(0) / 2).max(SEGMENT_MS_MIN)
     }
 
     /// Converts the changelog key `logged` to the key used in the local state store, and writes
     /// that to `local`.
-    pub fn local(self, logged: &[u8], local: &mut Vec<u8>) -> Result {
+    pub(crate) fn local(self, logged: &[u8], local: &mut Vec<u8>) -> Result {
         self.begin_key(local);
         local.extend_from_slice(logged);
         self.fill_key_prefix(local)
@@ -79,7 +79,12 @@ impl Layout {
     /// Encodes a plain, windowed or session key into `local`, as the local state store keeps it. In
     /// a window store, `sequence` tells apart entries with the same key and window. Returns false
     /// if the key is null.
-    pub fn local_of(self, key: &impl Serde, sequence: u32, local: &mut Vec<u8>) -> Result<bool> {
+    pub(crate) fn local_of(
+        self,
+        key: &impl Serde,
+        sequence: u32,
+        local: &mut Vec<u8>,
+    ) -> Result<bool> {
         self.begin_key(local);
         if !key.serialize_into(local)? {
             return Ok(false);
@@ -126,13 +131,13 @@ impl Layout {
 
     /// Returns the changelog topic's key for a key of the local store, by stripping the prefix that
     /// only the local store uses.
-    pub fn logged(self, local: &[u8]) -> &[u8] {
+    pub(crate) fn logged(self, local: &[u8]) -> &[u8] {
         &local[self.prefix_bytes()..]
     }
 
     /// Extracts the serialised record key from `local`, a key in the store's backend. Window and
     /// session stores add bytes around it, which are stripped.
-    pub fn serialized(self, local: &[u8]) -> &[u8] {
+    pub(crate) fn serialized(self, local: &[u8]) -> &[u8] {
         match self {
             Self::KeyValue | Self::Buffer => local,
             Self::Window { .. } => &local[PREFIX_BYTES..local.len() - 4],
@@ -142,7 +147,7 @@ impl Layout {
 
     /// Returns the range of backend keys to scan in one time segment of a store. It covers the
     /// entries of `key` with times in `from..=to`, or the whole segment if `key` is `None`.
-    pub fn range(segment: i64, key: Option<&[u8]>, from: i64, to: i64) -> KeyRange {
+    pub(crate) fn range(segment: i64, key: Option<&[u8]>, from: i64, to: i64) -> KeyRange {
         let (from, to) = match key {
             Some(key) => (
                 backend_key(segment, key, &from.to_be_bytes()),
@@ -155,7 +160,7 @@ impl Layout {
 
     /// Returns the lowest possible key in a time segment of a window or session store. All keys of
     /// the segment have it as their prefix.
-    pub fn first_key(segment: i64) -> Bytes {
+    pub(crate) fn first_key(segment: i64) -> Bytes {
         Bytes::copy_from_slice(&segment.to_be_bytes())
     }
 }

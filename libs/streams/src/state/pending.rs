@@ -30,7 +30,7 @@ enum CommitState {
 
 impl PendingWrites {
     /// Creates an empty buffer for a state store's uncommitted writes.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             entries: ByteMap::new(),
             new_len: 0,
@@ -40,23 +40,23 @@ impl PendingWrites {
     }
 
     /// Returns the memory of the writes since the last commit, in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.new_bytes + self.new_len * ENTRY_BYTES
     }
 
     /// Returns the write of a key, if any. `Some(None)` is a deletion.
-    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.entries.find(key).map(|slot| self.entries.value(slot))
     }
 
     /// Iterates over the pending writes whose keys are in `range`. A value of `None` is a deletion.
-    pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
+    pub(crate) fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
         self.entries.range(range)
     }
 
     /// Records an uncommitted write to a state store, replacing any earlier one for `key`. A
     /// `value` of `None` is a deletion.
-    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.new_bytes += value.map_or(0, <[u8]>::len);
         match self.entries.insert(key, value, CommitState::New) {
             Some((CommitState::New, old_len)) => self.new_bytes -= old_len,
@@ -68,7 +68,7 @@ impl PendingWrites {
     }
 
     /// Appends the writes since the last commit to `batch`.
-    pub fn add_to(&self, batch: &mut Batch) {
+    pub(crate) fn add_to(&self, batch: &mut Batch) {
         batch.reserve(self.new_len, self.new_bytes);
         let new = self
             .entries
@@ -81,7 +81,7 @@ impl PendingWrites {
     /// it does not, and the caller must then clear.
     ///
     /// A store that is read by ranges gains nothing by that, since those go to the backend anyway.
-    pub fn keep(&mut self, room: usize, is_live: impl Fn(&[u8]) -> bool) -> bool {
+    pub(crate) fn keep(&mut self, room: usize, is_live: impl Fn(&[u8]) -> bool) -> bool {
         if room == 0 || self.entries.is_ordered() {
             return false;
         }
@@ -103,14 +103,14 @@ impl PendingWrites {
     }
 
     /// Releases the buffers' spare memory if there are no entries.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if self.entries.is_empty() {
             self.clear();
         }
     }
 
     /// Empties the state store's buffer of uncommitted writes.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.new_len = 0;
         self.new_bytes = 0;

@@ -90,7 +90,7 @@ pub(crate) struct Checkpoint {
 
 impl Store {
     /// Opens a state store on `backend`, resuming from the checkpoint saved there, if any.
-    pub fn open(layout: Layout, backend: Arc<dyn Backend>) -> Result<Self> {
+    pub(crate) fn open(layout: Layout, backend: Arc<dyn Backend>) -> Result<Self> {
         let checkpoint = backend
             .checkpoint()?
             .map(|bytes| Checkpoint::decode(&bytes))
@@ -121,7 +121,7 @@ impl Store {
     }
 
     /// Returns a store on the same backend, without the writes since the last commit.
-    pub fn committed(&self) -> Self {
+    pub(crate) fn committed(&self) -> Self {
         let store =
             Self::from_checkpoint(self.layout, self.backend.clone(), self.committed.clone());
         Self {
@@ -132,7 +132,7 @@ impl Store {
 
     /// Returns an independent copy of the state store, or `None` if its backend cannot be copied.
     /// `forks` remembers the backends already copied, so that a shared backend is copied only once.
-    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+    pub(crate) fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             backend: forks.of(&self.backend)?,
             restored: self.restored.clone(),
@@ -147,36 +147,36 @@ impl Store {
     }
 
     /// Deletes all of the state store's contents and resets its checkpoint.
-    pub fn clear(&mut self) -> Result {
+    pub(crate) fn clear(&mut self) -> Result {
         self.committed = Checkpoint::default();
         *self = self.committed();
         self.backend.clear()
     }
 
     /// Moves the stream time forward, never back.
-    pub fn advance(&mut self, stream_time: i64) {
+    pub(crate) fn advance(&mut self, stream_time: i64) {
         self.stream_time = self.stream_time.max(stream_time);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.range((Unbounded, Unbounded), ReadDepth::Cache)
             .next()
             .is_none()
     }
 
-    pub fn cache_bytes(&self) -> usize {
+    pub(crate) fn cache_bytes(&self) -> usize {
         self.cache.size()
     }
 
     /// Estimates the memory held by the writes and restored entries that have not reached the
     /// store's backend yet.
-    pub fn pending_bytes(&self) -> usize {
+    pub(crate) fn pending_bytes(&self) -> usize {
         self.pending.size() + self.restored.size() + self.restored.len() * pending::ENTRY_BYTES
     }
 
     /// Looks up a key's value. `depth` selects which writes are visible: only committed ones, also
     /// pending ones, or also cached ones.
-    pub fn get(
+    pub(crate) fn get(
         &self,
         key: &[u8],
         depth: ReadDepth,
@@ -207,7 +207,11 @@ impl Store {
 
     /// Iterates over the entries in a key range. `depth` says whether to read only committed data,
     /// or also pending and cached writes.
-    pub fn range(&self, range: KeyRange, depth: ReadDepth) -> Entries<'_, Bytes, TimestampedValue> {
+    pub(crate) fn range(
+        &self,
+        range: KeyRange,
+        depth: ReadDepth,
+    ) -> Entries<'_, Bytes, TimestampedValue> {
         self.range_over(Some(&*self.backend), range, depth)
     }
 
@@ -243,7 +247,7 @@ impl Store {
 
     /// Returns the unexpired windows that start in `from..=to` or, in a session store, the sessions
     /// that end in it. If `key` is given, only that key's entries are returned.
-    pub fn windows(
+    pub(crate) fn windows(
         &self,
         key: Option<&[u8]>,
         from: i64,
@@ -312,7 +316,7 @@ impl Store {
     /// Scans the store for unexpired windows or sessions with a time in `from..=to`, across all
     /// keys and in storage order. To resume a scan, pass the last stored key as `after`. `depth`
     /// selects whether uncommitted and cached writes are visible.
-    pub fn windows_after(
+    pub(crate) fn windows_after(
         &self,
         after: Option<&Bytes>,
         times: (i64, i64),
@@ -346,7 +350,7 @@ impl Store {
     /// Encodes `key` as the backend stores it, into the buffer `local`. A window store that keeps
     /// duplicates adds the next sequence number, so that each write has a distinct key. Returns
     /// false if the key is null.
-    pub fn key_for(&self, key: &impl Serde, local: &mut Vec<u8>) -> Result<bool> {
+    pub(crate) fn key_for(&self, key: &impl Serde, local: &mut Vec<u8>) -> Result<bool> {
         // Each duplicate gets a key of its own.
         let has_duplicates = matches!(
             self.layout,
@@ -361,7 +365,7 @@ impl Store {
     }
 
     /// Buffers a write in the state store's record cache. A `value` of `None` deletes the key.
-    pub fn cache(
+    pub(crate) fn cache(
         &mut self,
         key: &[u8],
         value: Option<TimestampedValue<&[u8]>>,
@@ -379,13 +383,13 @@ impl Store {
 
     /// Returns handles to the entries in the store's write cache, in the order in which they were
     /// last written.
-    pub fn cached_slots(&self) -> Vec<Slot> {
+    pub(crate) fn cached_slots(&self) -> Vec<Slot> {
         self.cache.slots()
     }
 
     /// Removes the buffered write at `slot` from the store's cache, and returns its key, value and
     /// context. The key and value are copied into `buffer`.
-    pub fn evict<'a>(
+    pub(crate) fn evict<'a>(
         &mut self,
         slot: Slot,
         buffer: &'a mut Vec<u8>,
@@ -399,7 +403,7 @@ impl Store {
 
     /// Buffers an uncommitted write of `key`, or a deletion if `value` is `None`. The matching
     /// changelog record is sent separately.
-    pub fn put(&mut self, key: &[u8], value: Option<TimestampedValue<&[u8]>>) {
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<TimestampedValue<&[u8]>>) {
         if self.admit_write(key, value.is_some()) {
             self.pending.insert(key, value.map(|value| value.0));
         }
@@ -432,7 +436,7 @@ impl Store {
 
     /// Applies a changelog record while the store is being restored. Reads see it only after the
     /// next commit. The caller must commit before making any ordinary write.
-    pub fn restore(&mut self, record: &ConsumerRecord) -> Result {
+    pub(crate) fn restore(&mut self, record: &ConsumerRecord) -> Result {
         let Some(key) = &record.key else {
             return Ok(());
         };
@@ -453,7 +457,7 @@ impl Store {
 
     /// Saves the state store's pending writes to its storage backend, with the changelog offsets
     /// that they reach. Call it only once the writes are committed in the changelog.
-    pub fn commit(&mut self) -> Result {
+    pub(crate) fn commit(&mut self) -> Result {
         if self.pending_bytes() == 0 && self.checkpoint == self.committed {
             // An idle store frees its buffers.
             self.restored = Batch::default();
@@ -554,19 +558,19 @@ fn overlay<'a>(
 }
 
 impl<B: AsRef<[u8]>> TimestampedValue<B> {
-    pub fn timestamp(&self) -> i64 {
+    pub(crate) fn timestamp(&self) -> i64 {
         self.0.as_ref().get_i64()
     }
 
     /// Returns the serialised value without its 8-byte timestamp prefix.
-    pub fn value(&self) -> &[u8] {
+    pub(crate) fn value(&self) -> &[u8] {
         &self.0.as_ref()[8..]
     }
 }
 
 impl TimestampedValue {
     /// Returns the value without its timestamp, sharing the buffer instead of copying it.
-    pub fn shared_value(&self) -> Bytes {
+    pub(crate) fn shared_value(&self) -> Bytes {
         self.0.slice(8..)
     }
 }

@@ -23,6 +23,7 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
         ))
     }
 
+    /// Returns a key's value, or `None` if the store has none.
     pub fn get(&self, key: &K) -> Result<Option<V>> {
         Ok(self.get_timestamped(key)?.map(|(value, _)| value))
     }
@@ -69,10 +70,12 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
 }
 
 impl<K: Serde, V: Serde> KeyValueStore<K, V, Writable<'_>> {
+    /// Sets a key's value.
     pub fn put(&mut self, key: &K, value: &V) -> Result {
         self.0.put(key, value)
     }
 
+    /// Removes a key, if the store has it.
     pub fn delete(&mut self, key: &K) -> Result {
         self.0.put(key, &())
     }
@@ -211,10 +214,12 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
 }
 
 impl<K: Serde, V: Serde> SessionStore<K, V, Writable<'_>> {
+    /// Sets a session's value.
     pub fn put(&mut self, session: &Session<K>, value: &V) -> Result {
         self.0.put(session, value)
     }
 
+    /// Removes a session, if the store has it.
     pub fn delete(&mut self, session: &Session<K>) -> Result {
         self.0.put(session, &())
     }

@@ -1,7 +1,7 @@
 //! The rules for errors, and the dead letter topic (KIP-1034).
 
 use ottla_client::ConsumerRecord;
-use ottla_log::record::estimate_size_upper_bound;
+use ottla_record::estimate_size_upper_bound;
 
 use super::{OutgoingRecord, Output, Route, Task};
 use crate::config::Settings;
@@ -27,7 +27,7 @@ impl Task {
 
     /// Reports that the current record came too late for `windows` of its windows, which have
     /// already closed. The late record metric counts it once per window.
-    pub fn report_late(&mut self, windows: u64) {
+    pub(crate) fn report_late(&mut self, windows: u64) {
         self.counts.late_records += windows;
         self.has_new_metadata = true;
         let error = self.with_record_position(Error::late(self.timestamp));
@@ -36,7 +36,7 @@ impl Task {
 
     /// Reports and counts the current record as late for a stream-table join. It may have been
     /// joined with a different version of the table's row than was valid at its timestamp.
-    pub fn report_late_for_table(&mut self, error: Error) {
+    pub(crate) fn report_late_for_table(&mut self, error: Error) {
         self.counts.late_records += 1;
         self.has_new_metadata = true;
         self.skipped.push(self.with_record_position(error));
@@ -52,7 +52,7 @@ impl Task {
 
     /// Buffers a record to be produced. An oversized record is rejected here rather than by the
     /// producer, so that it can be skipped without aborting the transaction.
-    pub fn send(&mut self, outgoing: OutgoingRecord) -> Result {
+    pub(crate) fn send(&mut self, outgoing: OutgoingRecord) -> Result {
         let bytes = size(
             self.output.bytes(&outgoing.key),
             self.output.bytes(&outgoing.value),

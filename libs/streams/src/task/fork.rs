@@ -22,7 +22,7 @@ impl<T: Any + Clone + Send> SharedStoreState for T {
 
 impl Task {
     /// Copies the task with its state, or returns `None` if a processor or store cannot be copied.
-    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+    pub(crate) fn fork(&self, forks: &mut Forks) -> Option<Self> {
         let instances = self.instances.iter().map(|slot| match slot {
             Some(instance) => instance.as_ref().fork().map(Some),
             None => Some(None),

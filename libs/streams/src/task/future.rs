@@ -25,7 +25,7 @@ pub(crate) struct FutureWindows {
 
 impl FutureWindows {
     /// Follows the task's last record, and tells whether that lies in the future.
-    pub fn observe(&mut self, task: &Task, now: Instant) -> bool {
+    pub(crate) fn observe(&mut self, task: &Task, now: Instant) -> bool {
         let time = task.future_time().max(self.shared_time);
         if self.last.map(|last| last.time) != time {
             self.last = time.map(|time| ObservedTime { time, since: now });
@@ -39,7 +39,7 @@ impl FutureWindows {
     /// Takes the time by which windows are due, if there is one. A time counts once it
     /// `has_settled` and no record with an earlier time has followed, since it may come from a
     /// clock that is faster still.
-    pub fn take_time(
+    pub(crate) fn take_time(
         &mut self,
         now: Instant,
         has_settled: impl Fn(Instant) -> bool,
@@ -58,7 +58,7 @@ impl FutureWindows {
 
 impl Task {
     /// Lets `node` emit the results that `time` closes among its windows in the future.
-    pub fn close_future_windows_of(&mut self, node: NodeId, time: i64) -> Result {
+    pub(crate) fn close_future_windows_of(&mut self, node: NodeId, time: i64) -> Result {
         let plan = self.plan.clone();
         let timing = plan.topology.nodes[node].timing;
         if !timing.emits_on_close {
@@ -78,7 +78,7 @@ impl Task {
     }
 
     /// Returns the highest timestamp so far that was not in the future when its record came.
-    pub fn punctual_time(&self) -> i64 {
+    pub(crate) fn punctual_time(&self) -> i64 {
         self.inputs.stream_time().max(self.early_time())
     }
 }

@@ -44,7 +44,7 @@ impl Task {
     /// Returns the value that a table's `key` had at `time`, if it has since been overwritten. `id`
     /// is the store that keeps overwritten values. `Some(None)` means that the key did not exist
     /// then. `None` means that the value is still current, or its history has expired.
-    pub fn replaced_row<V: Serde>(
+    pub(crate) fn replaced_row<V: Serde>(
         &self,
         id: StoreId,
         key: &impl Serde,
@@ -69,7 +69,7 @@ impl Task {
 
     /// Tells whether the record being processed is older than the oldest version of `key` in the
     /// table store `id`. Returns `false` if the store keeps no history of its rows.
-    pub fn is_before_oldest_row(&self, id: StoreId, key: &impl Serde) -> Result<bool> {
+    pub(crate) fn is_before_oldest_row(&self, id: StoreId, key: &impl Serde) -> Result<bool> {
         if self.history_cutoff(id).is_none() {
             return Ok(false);
         }
@@ -154,7 +154,7 @@ impl Task {
 
     /// Tells whether the current out-of-order record is too old to be joined with the table as of
     /// its timestamp. That is so if the store `id` keeps no row versions that far back.
-    pub fn is_before_history(&self, id: StoreId) -> bool {
+    pub(crate) fn is_before_history(&self, id: StoreId) -> bool {
         self.out_of_order_cutoff().is_some()
             && self
                 .history_cutoff(id)
@@ -163,7 +163,7 @@ impl Task {
 
     /// Tells whether a stream-table join has come too late for the row of its event's time: the
     /// store `id` has replaced that row at the time `since`, and has not kept it.
-    pub fn lacks_replaced_row(&self, id: StoreId, since: i64) -> bool {
+    pub(crate) fn lacks_replaced_row(&self, id: StoreId, since: i64) -> bool {
         let settings = &self.plan.settings;
         self.plan.topology.stores[id].history_reader.is_some()
             && settings.has_watermarks

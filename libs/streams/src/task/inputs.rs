@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_base::ids::TopicPartition;
 use ottla_client::ConsumerRecord;
 use ottla_protocol::{Str, Uuid};
 
@@ -29,7 +30,7 @@ struct HeapEntry {
 /// The buffered records and offset state of one input partition.
 #[derive(Clone)]
 pub(crate) struct Queue {
-    pub partition: (Str, i32),
+    pub partition: TopicPartition,
     pub source: NodeId,
     pub records: VecDeque<ConsumerRecord>,
     /// The offset that is committed in the group.
@@ -53,7 +54,7 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Returns the offset of the next record to process, given the consumer's position.
-    pub fn position(&self, fetched: Option<i64>) -> Option<i64> {
+    pub(crate) fn position(&self, fetched: Option<i64>) -> Option<i64> {
         match &self.lanes {
             Some(lanes) => fetched.and(lanes.offsets().min()),
             None => self.records.front().map(|record| record.offset).or(fetched),
@@ -61,13 +62,13 @@ impl Queue {
     }
 
     /// Forgets the offsets of the lanes, if there are any, since the log no longer has them.
-    pub fn restart_lanes(&mut self) {
+    pub(crate) fn restart_lanes(&mut self) {
         if let Some(lanes) = &mut self.lanes {
             lanes.restart();
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.records.len() + self.lanes.as_ref().map_or(0, |lanes| lanes.count)
     }
 }
@@ -75,9 +76,12 @@ impl Queue {
 impl Inputs {
     /// Creates a task's empty input queues, one for `partition` of each topic. `sources` maps each
     /// topic to the source node that reads it.
-    pub fn new(sources: &BTreeMap<Str, NodeId>, partition: i32) -> Self {
+    pub(crate) fn new(sources: &BTreeMap<Str, NodeId>, partition: i32) -> Self {
         let queues = sources.iter().map(|(topic, &source)| Queue {
-            partition: (topic.clone(), partition),
+            partition: TopicPartition {
+                topic: topic.clone(),
+                partition,
+            },
             source,
             records: VecDeque::new(),
             committed: None,
@@ -97,31 +101,31 @@ impl Inputs {
     }
 
     /// Returns the lanes of each input that is merged by time.
-    pub fn lanes(&self) -> impl Iterator<Item = &Lanes> {
+    pub(crate) fn lanes(&self) -> impl Iterator<Item = &Lanes> {
         self.queues.iter().filter_map(|queue| queue.lanes.as_ref())
     }
 
-    pub fn lanes_mut(&mut self) -> impl Iterator<Item = &mut Lanes> {
+    pub(crate) fn lanes_mut(&mut self) -> impl Iterator<Item = &mut Lanes> {
         self.queues
             .iter_mut()
             .filter_map(|queue| queue.lanes.as_mut())
     }
 
-    pub fn stream_time(&self) -> i64 {
+    pub(crate) fn stream_time(&self) -> i64 {
         self.stream_time
     }
 
     /// Moves the stream time forward, never back.
-    pub fn advance(&mut self, timestamp: i64) {
+    pub(crate) fn advance(&mut self, timestamp: i64) {
         self.stream_time = self.stream_time.max(timestamp);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.heap.is_empty()
     }
 
     /// Appends a record to the input queue at index `queue`.
-    pub fn push(&mut self, queue: usize, record: ConsumerRecord) {
+    pub(crate) fn push(&mut self, queue: usize, record: ConsumerRecord) {
         self.queues[queue].records.push_back(record);
         if self.queues[queue].records.len() == 1 {
             self.push_to_heap(queue);
@@ -130,7 +134,7 @@ impl Inputs {
 
     /// Takes the record with the lowest timestamp among the heads of the queues, with its source
     /// node.
-    pub fn pop(&mut self) -> Option<(NodeId, ConsumerRecord)> {
+    pub(crate) fn pop(&mut self) -> Option<(NodeId, ConsumerRecord)> {
         let queue = self.heap.first()?.queue;
         self.remove_heap_top();
         let record = self.queues[queue].records.pop_front()?;
@@ -139,9 +143,9 @@ impl Inputs {
     }
 
     /// Undoes the last [`Self::pop`].
-    pub fn put_back(&mut self, record: ConsumerRecord) {
+    pub(crate) fn put_back(&mut self, record: ConsumerRecord) {
         let mut queues = self.queues.iter_mut();
-        if let Some(queue) = queues.find(|queue| queue.partition.0 == record.topic) {
+        if let Some(queue) = queues.find(|queue| queue.partition.topic == record.topic) {
             queue.records.push_front(record);
         }
 

@@ -128,7 +128,7 @@ pub(crate) struct Disorder {
 impl Progress {
     /// Returns the progress of an upstream task that has delivered all its output up to `at` and
     /// holds no records back.
-    pub fn complete(at: Instant) -> Self {
+    pub(crate) fn complete(at: Instant) -> Self {
         Self {
             complete_at: at,
             time: i64::MAX,
@@ -137,7 +137,7 @@ impl Progress {
 
     /// Returns the progress that both upstream tasks are sure to have made, which is the earlier of
     /// their times.
-    pub fn min(self, other: Self) -> Self {
+    pub(crate) fn min(self, other: Self) -> Self {
         Self {
             complete_at: self.complete_at.min(other.complete_at),
             time: self.time.min(other.time),
@@ -146,19 +146,19 @@ impl Progress {
 
     /// Tells whether the upstream task has forwarded all input that was written up to the time `ms`
     /// milliseconds after `since`.
-    pub fn has_waited(self, since: Instant, ms: i64) -> bool {
+    pub(crate) fn has_waited(self, since: Instant, ms: i64) -> bool {
         self.complete_at > since && self.complete_at.ms_since(since) >= ms
     }
 }
 
 impl Disorder {
     /// Tells whether there is any reason for disorder.
-    pub fn any(self) -> bool {
+    pub(crate) fn any(self) -> bool {
         self.has_held_records || self.is_mixed
     }
 
     /// Returns the union of two sets of reasons why records may arrive out of timestamp order.
-    pub fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         Self {
             has_held_records: self.has_held_records || other.has_held_records,
             is_mixed: self.is_mixed || other.is_mixed,
@@ -227,7 +227,7 @@ impl Lanes {
     /// Creates an input partition's record queues, one for each upstream task that writes to it.
     /// `offsets` has each queue's committed offset; if it is empty, there is one queue. `is_shared`
     /// means that several tasks write the partition, as in a repartition topic.
-    pub fn new(timing: Timing, is_shared: bool, offsets: &[i64]) -> Self {
+    pub(crate) fn new(timing: Timing, is_shared: bool, offsets: &[i64]) -> Self {
         let offsets = if offsets.is_empty() { &[0] } else { offsets };
         Self {
             timing,
@@ -249,13 +249,13 @@ impl Lanes {
     }
 
     /// Returns the number of upstream tasks known to write to this partition.
-    pub fn writers(&self) -> usize {
+    pub(crate) fn writers(&self) -> usize {
         self.lanes.len()
     }
 
     /// Gives this input one record queue for each of the `count` upstream tasks that write to it,
     /// up to `WRITERS_MAX`. Existing queues are kept.
-    pub fn add_writers(&mut self, count: usize) {
+    pub(crate) fn add_writers(&mut self, count: usize) {
         while self.lanes.len() < count.min(WRITERS_MAX) {
             self.empty.push(self.lanes.len());
             self.lanes.push(Lane::starting_at(0));
@@ -264,7 +264,7 @@ impl Lanes {
 
     /// Records the partition's end offset and when it was seen. Call it before pushing a fetch's
     /// records.
-    pub fn note_end(&mut self, end: i64, now: Instant) {
+    pub(crate) fn note_end(&mut self, end: i64, now: Instant) {
         if self.ends.back().is_some_and(|last| last.offset >= end) {
             return;
         }
@@ -284,7 +284,7 @@ impl Lanes {
     /// upstream task has its own queue. A record without a `time` does not wait for the other
     /// queues. `is_future` marks a future-dated record, which does not advance its queue's event
     /// time.
-    pub fn push(&mut self, mut record: ConsumerRecord, time: Option<i64>, is_future: bool) {
+    pub(crate) fn push(&mut self, mut record: ConsumerRecord, time: Option<i64>, is_future: bool) {
         let index = self.take_writer(&mut record);
         self.add_writers(index + 1);
 
@@ -461,7 +461,7 @@ impl Lanes {
 
     /// Tells whether a record is held back because its timestamp may come from a clock that runs
     /// fast. Later records from the same upstream task will show whether it does.
-    pub fn awaits_followers(&self) -> bool {
+    pub(crate) fn awaits_followers(&self) -> bool {
         self.empty
             .iter()
             .any(|index| !self.lanes[*index].unplaced.is_empty())
@@ -470,7 +470,7 @@ impl Lanes {
     /// Records the consumer's position once a fetch's records are queued. Returns an offset if the
     /// consumer must seek there, as when records that did not fit in memory have to be fetched
     /// again.
-    pub fn note_position(&mut self, position: i64) -> Option<i64> {
+    pub(crate) fn note_position(&mut self, position: i64) -> Option<i64> {
         self.read = position;
         for index in 0..self.lanes.len() {
             self.release_waiting(index);
@@ -501,7 +501,7 @@ impl Lanes {
 
     /// Forgets how far each upstream task's records have been read in this partition, along with
     /// their watermarks. Call it when those offsets are no longer valid in the partition's log.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.read = 0;
         self.ends = VecDeque::new();
         self.seen_offsets = 0..0;
@@ -516,7 +516,7 @@ impl Lanes {
 
     /// Resets the event-time progress and watermark that are tracked for each upstream task writing
     /// to this partition. Call it when the upstream tasks have changed.
-    pub fn forget_progress(&mut self) {
+    pub(crate) fn forget_progress(&mut self) {
         for lane in &mut self.lanes {
             lane.fetched = Progress::default();
             lane.processed = Progress::default();
@@ -528,7 +528,7 @@ impl Lanes {
     /// Returns how far this task has processed the output of the slowest upstream task that writes
     /// to the partition. An upstream progress report counts only once the records written before it
     /// are processed.
-    pub fn processed(&mut self) -> Option<Progress> {
+    pub(crate) fn processed(&mut self) -> Option<Progress> {
         for lane in &mut self.lanes {
             lane.apply_pending_watermark();
         }
@@ -538,7 +538,7 @@ impl Lanes {
 
     /// Tells whether the output for all the input that the tasks upstream had at `since` has been
     /// fetched.
-    pub fn has_fetched_all_of(&self, since: Instant) -> bool {
+    pub(crate) fn has_fetched_all_of(&self, since: Instant) -> bool {
         self.lanes
             .iter()
             .all(|lane| lane.fetched.has_waited(since, 0))
@@ -546,7 +546,7 @@ impl Lanes {
 
     /// Returns the highest timestamp reached by any of the upstream tasks that write to this
     /// partition, or −1 if there is none.
-    pub fn latest_time(&self) -> i64 {
+    pub(crate) fn latest_time(&self) -> i64 {
         self.lanes
             .iter()
             .map(|lane| lane.reached.time)
@@ -556,7 +556,7 @@ impl Lanes {
     /// Records a watermark: a report of how far the upstream task `writer` has advanced in event
     /// time. It takes effect once the partition is read up to `watermark.end`. It is dropped if an
     /// earlier watermark is still pending, since a lagging reader would otherwise never reach any.
-    pub fn offer(&mut self, writer: usize, watermark: Watermark) {
+    pub(crate) fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
             if lane
                 .watermark
@@ -570,7 +570,7 @@ impl Lanes {
 
     /// Returns the next offset to process in each lane. A lane holds the records that one upstream
     /// task wrote to the partition.
-    pub fn offsets(&self) -> impl Iterator<Item = i64> {
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
         self.lanes
             .iter()
             .map(|lane| lane.first_offset().unwrap_or(lane.next(self.read)))
@@ -579,7 +579,7 @@ impl Lanes {
     /// Returns the lanes that the merge by timestamp may have to wait for. A lane queues one
     /// upstream task's records, and an empty lane may still receive older ones. Lanes blocked by a
     /// record with a future timestamp are left out.
-    pub fn silent(&self) -> impl Iterator<Item = &Lane> {
+    pub(crate) fn silent(&self) -> impl Iterator<Item = &Lane> {
         self.empty
             .iter()
             .map(|index| &self.lanes[*index])
@@ -590,7 +590,7 @@ impl Lanes {
     /// In one stalled task's queue, they are ordered as if stamped `time`, so that the on-time
     /// records behind them are fetched before other queues continue. Returns false if no queue is
     /// stalled.
-    pub fn unblock(&mut self, time: i64) -> bool {
+    pub(crate) fn unblock(&mut self, time: i64) -> bool {
         let mut empty = self.empty.iter().copied();
         let Some(blocked) = empty.find(|index| self.lanes[*index].is_blocked()) else {
             return false;
@@ -602,7 +602,7 @@ impl Lanes {
     /// Stops idle upstream tasks from holding up the time-ordered merge of their records, by
     /// treating them as having reached event time `time`. A task is idle if it has no queued
     /// records and has not reached event time `limit`.
-    pub fn pass(&mut self, time: i64, limit: i64) {
+    pub(crate) fn pass(&mut self, time: i64, limit: i64) {
         for &index in &self.empty {
             let lane = &mut self.lanes[index];
             if lane.reached.time.max(lane.passed_time) < limit {
@@ -613,20 +613,20 @@ impl Lanes {
 
     /// Returns whether any lane has no record ready to be merged. A lane holds the records that one
     /// upstream task wrote to this partition.
-    pub fn has_silent(&self) -> bool {
+    pub(crate) fn has_silent(&self) -> bool {
         !self.empty.is_empty()
     }
 
     /// Tells whether an undiscovered upstream task may have written records older than `head`, the
     /// time of a waiting record. A new upstream partition adds such a task, so only a partition
     /// count taken since `head` was observed rules it out.
-    pub fn may_lack_writer(&self, head: ObservedTime) -> bool {
+    pub(crate) fn may_lack_writer(&self, head: ObservedTime) -> bool {
         self.is_shared && self.counted_at < head.since
     }
 
     /// Returns the time of the next record, when the queues of all upstream tasks are merged by
     /// time. Returns `None` if they are all empty.
-    pub fn head(&self) -> Option<ObservedTime> {
+    pub(crate) fn head(&self) -> Option<ObservedTime> {
         let Reverse(head) = self.heads.peek()?;
         let (moment, _) = self.lanes[head.lane].records.front()?;
         Some(*moment)
@@ -634,7 +634,7 @@ impl Lanes {
 
     /// Takes the oldest queued record by event time, with the index of the upstream task that wrote
     /// it.
-    pub fn pop(&mut self) -> Option<(usize, ConsumerRecord)> {
+    pub(crate) fn pop(&mut self) -> Option<(usize, ConsumerRecord)> {
         let mut head = self.heads.peek_mut()?;
         let Reverse(Head { lane: index, .. }) = *head;
         let writers = self.lanes.len();
@@ -664,7 +664,7 @@ impl Lanes {
 
     /// Undoes the last [`Self::pop`], by returning `record` to the front of the queue of upstream
     /// task `index`. `moment` is the event time by which the record is ordered.
-    pub fn put_back(&mut self, index: usize, moment: ObservedTime, record: ConsumerRecord) {
+    pub(crate) fn put_back(&mut self, index: usize, moment: ObservedTime, record: ConsumerRecord) {
         let lane = &mut self.lanes[index];
         if lane.future_count == lane.records.len() && moment.time > lane.reached.time {
             lane.future_count += 1;

@@ -123,7 +123,7 @@ impl SteadyTime {
     /// Creates an estimate of an input's event time that one producer's fast clock cannot raise. It
     /// starts at `time`. After each block of `FOLLOWERS_MAX` records, it becomes that block's
     /// lowest timestamp.
-    pub fn at(time: i64) -> Self {
+    pub(crate) fn at(time: i64) -> Self {
         Self {
             time,
             lowest: i64::MAX,
@@ -134,7 +134,7 @@ impl SteadyTime {
     /// Feeds a record's timestamp into the estimate of an input's event time. After each group of
     /// `FOLLOWERS_MAX` records, the estimate becomes that group's lowest timestamp. One producer
     /// with a fast clock therefore cannot advance it.
-    pub fn observe(&mut self, timestamp: i64) {
+    pub(crate) fn observe(&mut self, timestamp: i64) {
         self.lowest = self.lowest.min(timestamp);
         self.count += 1;
         if self.count == FOLLOWERS_MAX {

@@ -24,7 +24,7 @@ pub struct TaskMetrics {
 
 impl Task {
     /// Returns the task's current metrics, with the consumer `lag` that the caller supplies.
-    pub fn metrics(&self, lag: u64) -> TaskMetrics {
+    pub(crate) fn metrics(&self, lag: u64) -> TaskMetrics {
         let buffered_records = self.inputs.queues.iter().map(Queue::len).sum::<usize>() as u64;
         TaskMetrics {
             buffered_records,

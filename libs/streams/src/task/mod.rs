@@ -49,7 +49,9 @@ use crate::{Error, ErrorKind, RecordMetadata, Result};
 /// The identifier of a Streams task: the numbers of its subtopology and of its input partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskId {
+    /// The number of the sub-topology that the task runs.
     pub subtopology: u32,
+    /// The partition that it reads of each input.
     pub partition: i32,
 }
 
@@ -113,7 +115,7 @@ pub(crate) struct Obstacle {
 impl Task {
     /// Creates the stream task that runs `subtopology` for one partition, with these state stores.
     /// Its processors are not instantiated yet.
-    pub fn new(
+    pub(crate) fn new(
         plan: &Arc<Plan>,
         id: TaskId,
         subtopology: &Subtopology,
@@ -154,7 +156,7 @@ impl Task {
 
     /// Creates and initialises the task's processors for `nodes`. Call it once the state stores are
     /// restored.
-    pub fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
+    pub(crate) fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
         self.wall_clock = wall_clock;
         self.timestamp = wall_clock;
         // Children come first, since a processor may forward from its `init`.
@@ -170,9 +172,9 @@ impl Task {
     }
 
     /// Queues a record; false if the task does not read its topic.
-    pub fn enqueue(&mut self, mut record: ConsumerRecord) -> bool {
+    pub(crate) fn enqueue(&mut self, mut record: ConsumerRecord) -> bool {
         let mut queues = self.inputs.queues.iter();
-        let Some(queue) = queues.position(|queue| queue.partition.0 == record.topic) else {
+        let Some(queue) = queues.position(|queue| queue.partition.topic == record.topic) else {
             return false;
         };
         let node = self.inputs.queues[queue].source;
@@ -212,7 +214,7 @@ impl Task {
 
     /// Processes the queued record with the lowest timestamp. Returns false if there is none, or if
     /// its deserialisation has to be retried later.
-    pub fn process_next(&mut self) -> Result<bool> {
+    pub(crate) fn process_next(&mut self) -> Result<bool> {
         let Some((node, record)) = self.inputs.pop() else {
             return Ok(false);
         };
@@ -221,7 +223,7 @@ impl Task {
 
     /// Processes a record at the source node `node`. If it cannot be deserialised yet, queues it
     /// for a retry and returns false.
-    pub fn process(&mut self, node: NodeId, record: ConsumerRecord) -> Result<bool> {
+    pub(crate) fn process(&mut self, node: NodeId, record: ConsumerRecord) -> Result<bool> {
         self.obstacle = None;
         if !self.loads.is_empty() {
             self.begin_load(node, record.timestamp)?;
@@ -262,7 +264,7 @@ impl Task {
 
     /// Marks the task as blocked by `cause`, and puts the current input record back to be retried
     /// later.
-    pub fn wait(&mut self, cause: Error) {
+    pub(crate) fn wait(&mut self, cause: Error) {
         self.obstacle = Some(Obstacle {
             cause: self.with_record_position(cause),
             wall_clock: self.wall_clock,
@@ -273,7 +275,7 @@ impl Task {
     }
 
     /// Runs the punctuations that are due.
-    pub fn punctuate(&mut self, clock: PunctuationType) -> Result {
+    pub(crate) fn punctuate(&mut self, clock: PunctuationType) -> Result {
         let now = match clock {
             PunctuationType::StreamTime => self.inputs.stream_time(),
             PunctuationType::WallClockTime => self.wall_clock,
@@ -288,7 +290,7 @@ impl Task {
 
     /// Passes a record to a topology node's processor, and applies the exception handler to any
     /// error. If the handler skips the error, the parent's other child nodes still get the record.
-    pub fn deliver(&mut self, node: NodeId, timestamp: i64, record: &mut dyn Any) -> Result {
+    pub(crate) fn deliver(&mut self, node: NodeId, timestamp: i64, record: &mut dyn Any) -> Result {
         if timestamp < 0 {
             return Err(Error::processing(format!(
                 "a record was forwarded with the timestamp {timestamp}"
@@ -312,7 +314,7 @@ impl Task {
 
     /// Returns the auxiliary in-memory state that the processors using `store` share, creating it
     /// on first use. Panics if they ask for different types `T`.
-    pub fn notes<T: Clone + Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
+    pub(crate) fn notes<T: Clone + Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
         let entry = self.notes.entry(store);
         let notes: &mut dyn Any = &mut **entry.or_insert_with(|| Box::new(T::default()));
         notes

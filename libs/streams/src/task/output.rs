@@ -51,22 +51,22 @@ pub(crate) struct Part(Option<Range<usize>>);
 
 impl Output {
     /// Returns the task's buffered output records.
-    pub fn records(&self) -> &[OutgoingRecord] {
+    pub(crate) fn records(&self) -> &[OutgoingRecord] {
         &self.records
     }
 
     /// Returns the total bytes of the keys and values in the task's buffered output records.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.bytes.len()
     }
 
     /// Returns the bytes of memory that the buffered output records use.
-    pub fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.size() + self.records.len() * size_of::<OutgoingRecord>()
     }
 
     /// Appends a key or value to the buffer and returns its location there.
-    pub fn copy(&mut self, bytes: Option<&[u8]>) -> Part {
+    pub(crate) fn copy(&mut self, bytes: Option<&[u8]>) -> Part {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(bytes.unwrap_or_default());
         Part(bytes.map(|_| start..self.bytes.len()))
@@ -74,21 +74,24 @@ impl Output {
 
     /// Lets `append` serialise a key or value into the output buffer, and returns its byte range
     /// there. `append` returns false for a null.
-    pub fn write(&mut self, append: impl FnOnce(&mut Vec<u8>) -> Result<bool>) -> Result<Part> {
+    pub(crate) fn write(
+        &mut self,
+        append: impl FnOnce(&mut Vec<u8>) -> Result<bool>,
+    ) -> Result<Part> {
         let start = self.bytes.len();
         let is_present = append(&mut self.bytes)?;
         Ok(Part(is_present.then_some(start..self.bytes.len())))
     }
 
     /// Returns the bytes of a buffered record's key or value, or `None` if it is null.
-    pub fn bytes(&self, part: &Part) -> Option<&[u8]> {
+    pub(crate) fn bytes(&self, part: &Part) -> Option<&[u8]> {
         part.0.clone().map(|range| &self.bytes[range])
     }
 
     /// Buffers an outgoing record. A record with `is_tagged` carries a last header that tells
     /// downstream tasks which task wrote it. To save a copy, that header is stored in the record
     /// only if there are other headers.
-    pub fn push(&mut self, mut record: OutgoingRecord) {
+    pub(crate) fn push(&mut self, mut record: OutgoingRecord) {
         if record.is_tagged && !record.headers.is_empty() {
             record.headers.extend(self.tag.clone());
         }
@@ -98,7 +101,7 @@ impl Output {
     /// Converts a queued output record to the borrowed form that the producer accepts. For
     /// `Route::Spread` the partition is left unset, since it depends on the topic's partition
     /// count.
-    pub fn borrowed<'a>(&'a self, record: &'a OutgoingRecord) -> BorrowedRecord<'a> {
+    pub(crate) fn borrowed<'a>(&'a self, record: &'a OutgoingRecord) -> BorrowedRecord<'a> {
         BorrowedRecord {
             topic: &record.topic,
             partition: match record.route {
@@ -118,7 +121,7 @@ impl Output {
 
     /// Takes the queued records that have a value, so that a commit can write them before the
     /// tombstones. Tombstones stay queued, unless a later record with the same key supersedes them.
-    pub fn take_values(&mut self) -> Self {
+    pub(crate) fn take_values(&mut self) -> Self {
         let mut values = self.take();
         let mut tombstones = BTreeMap::new();
         for (index, record) in values.records.iter().enumerate() {
@@ -145,7 +148,7 @@ impl Output {
 
     /// Takes all buffered records, leaving an empty buffer preallocated to the same size. After a
     /// burst larger than `BURST_BYTES` nothing is preallocated, so that the memory is released.
-    pub fn take(&mut self) -> Self {
+    pub(crate) fn take(&mut self) -> Self {
         let mut empty = Self {
             tag: self.tag.clone(),
             ..Self::default()

@@ -39,7 +39,7 @@ pub(crate) struct TableLoad {
 impl Task {
     /// Notes that a table is read from its start. It counts as a replacement if an earlier call for
     /// the same source said so.
-    pub fn expect_load(&mut self, mut load: TableLoad) {
+    pub(crate) fn expect_load(&mut self, mut load: TableLoad) {
         let earlier = self.take_load(load.source);
         load.is_replacement |= earlier.is_some_and(|earlier| earlier.is_replacement);
         if load.is_replacement || load.store.repartition.is_some() {
@@ -53,7 +53,7 @@ impl Task {
     }
 
     /// Empties the replaced tables that no join reads.
-    pub fn drop_replaced_tables(&mut self) -> Result {
+    pub(crate) fn drop_replaced_tables(&mut self) -> Result {
         while let Some(index) = self.loads.iter().position(|load| !load.store.is_joined) {
             let load = self.loads.swap_remove(index);
             self.drop_rows(load.store.id)?;

@@ -26,7 +26,7 @@ impl ReplayState {
     /// Decides whether a starting task must assume that it repeats input whose output was already
     /// written. `is_marked` means that the task's last offset commit flags it as still running,
     /// which indicates a crash.
-    pub fn first(task: &Task, is_marked: bool) -> Self {
+    pub(crate) fn first(task: &Task, is_marked: bool) -> Self {
         let plan = &task.plan;
         // Unless the application has asked for transactions, its readers may see aborted output.
         let may_repeat = !plan.settings.is_exactly_once || plan.without_transactions.is_some();
@@ -44,20 +44,20 @@ impl ReplayState {
 
     /// Tells whether the task's offset commits must be flagged as "still running". After a restart,
     /// that flag reveals an unclean stop, so output may have been written beyond the last commit.
-    pub fn is_marked(self) -> bool {
+    pub(crate) fn is_marked(self) -> bool {
         !matches!(self, Self::Untracked | Self::Stopped)
     }
 
     /// Tells whether a stream task in this state may process records. A stopped task may not. A
     /// starting task must first commit a "running" flag, by which its next start can detect a
     /// crash.
-    pub fn may_process(self) -> bool {
+    pub(crate) fn may_process(self) -> bool {
         !matches!(self, Self::Stopped | Self::Starting)
     }
 
     /// Tells whether the task is reprocessing input after a crash. Its output topics may then
     /// already contain results that its restored state stores do not reflect.
-    pub fn is_replay(self) -> bool {
+    pub(crate) fn is_replay(self) -> bool {
         matches!(self, Self::Replaying | Self::Replayed)
     }
 }

@@ -8,6 +8,7 @@ use crate::topology::NodeId;
 pub enum PunctuationType {
     /// Advances only with the timestamps of records. The first record is followed by a call.
     StreamTime,
+    /// The machine's clock, which advances without records.
     WallClockTime,
 }
 
@@ -42,7 +43,7 @@ struct Entry {
 
 impl Schedule {
     /// Schedules a node's punctuation every `interval_ms` (at least 1), and returns its id.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         node: NodeId,
         interval_ms: i64,
@@ -68,12 +69,12 @@ impl Schedule {
     }
 
     /// Cancels the scheduled punctuation `id`.
-    pub fn cancel(&mut self, id: Punctuation) {
+    pub(crate) fn cancel(&mut self, id: Punctuation) {
         self.entries.retain(|entry| entry.id != id);
     }
 
     /// Returns when the next wall-clock punctuation is due, if any is scheduled.
-    pub fn next_wall_clock_time(&self) -> Option<i64> {
+    pub(crate) fn next_wall_clock_time(&self) -> Option<i64> {
         let entries = self
             .entries
             .iter()
@@ -82,7 +83,11 @@ impl Schedule {
     }
 
     /// Returns the earliest due punctuation and reschedules it, skipping missed intervals.
-    pub fn take_due(&mut self, clock: PunctuationType, now: i64) -> Option<(NodeId, Punctuation)> {
+    pub(crate) fn take_due(
+        &mut self,
+        clock: PunctuationType,
+        now: i64,
+    ) -> Option<(NodeId, Punctuation)> {
         let now = i128::from(now);
         let due = self
             .entries

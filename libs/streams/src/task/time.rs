@@ -56,7 +56,7 @@ pub fn is_ahead(timestamp: i64, wall_clock: i64) -> bool {
 impl StreamTimeBounds {
     /// Creates the state that limits how far a task of `subtopology` may advance its stream time,
     /// before any record is processed.
-    pub fn new(plan: &Plan, subtopology: &Subtopology) -> Self {
+    pub(crate) fn new(plan: &Plan, subtopology: &Subtopology) -> Self {
         let is_here = |node: &NodeId| subtopology.nodes.contains(node);
         let mut holders = BTreeMap::new();
         for (node, upstream) in &plan.order.holders {
@@ -84,7 +84,7 @@ impl Task {
     /// called. `place` is the time used to order that record among the inputs, which is before its
     /// `timestamp` if the producer's clock is fast. Earlier records that are joined with it cannot
     /// exceed the cap either.
-    pub fn enter_place(&mut self, place: i64, timestamp: i64) {
+    pub(crate) fn enter_place(&mut self, place: i64, timestamp: i64) {
         if (0..timestamp).contains(&place) && !self.is_future(timestamp) {
             self.bounds.early_time = self.bounds.early_time.max(timestamp);
         }
@@ -94,14 +94,14 @@ impl Task {
 
     /// Lifts the cap that `enter_place` put on stream time while one record was processed. The cap
     /// keeps a record from a producer with a fast clock from advancing stream time too far.
-    pub fn leave_place(&mut self) {
+    pub(crate) fn leave_place(&mut self) {
         self.bounds.place = None;
     }
 
     /// Returns the highest timestamp of any record that was processed ahead of its turn in
     /// timestamp order, or −1 if none was. This happens, for example, to records from a producer
     /// whose clock runs fast.
-    pub fn early_time(&self) -> i64 {
+    pub(crate) fn early_time(&self) -> i64 {
         self.bounds.early_time
     }
 
@@ -109,7 +109,7 @@ impl Task {
     /// downstream watermarks. Taking the lowest stops one producer's fast clock from advancing
     /// them. Returns `None` if every input either affects no downstream watermark or is already
     /// checked for fast clocks.
-    pub fn steady_time(&self) -> Option<i64> {
+    pub(crate) fn steady_time(&self) -> Option<i64> {
         let mut queues = self.inputs.queues.iter();
         let is_needed =
             queues.any(|queue| queue.lanes.is_none() && self.plan.order.is_feeding[queue.source]);
@@ -119,7 +119,7 @@ impl Task {
     /// Advances a processor node's stream time to a record's `timestamp`, and returns the new time.
     /// If watermarks are enabled, it stops short of any older record that the inputs or upstream
     /// nodes may still deliver.
-    pub fn observe(&mut self, node: NodeId, timestamp: i64) -> i64 {
+    pub(crate) fn observe(&mut self, node: NodeId, timestamp: i64) -> i64 {
         if !self.plan.settings.has_watermarks {
             return self.advance_node(node, timestamp);
         }
@@ -133,7 +133,7 @@ impl Task {
 
     /// Advances the task's stream time for a record that `source` has read. Also advances the
     /// source's own time, if other tasks use it as a watermark.
-    pub fn observe_input(&mut self, source: NodeId, timestamp: i64) {
+    pub(crate) fn observe_input(&mut self, source: NodeId, timestamp: i64) {
         let is_published = self.plan.order.publishes_time[source];
         if is_published {
             self.bounds.steady.observe(timestamp);
@@ -156,7 +156,7 @@ impl Task {
 
     /// Tells whether a timestamp is so far ahead of the wall clock that its producer's clock must
     /// be wrong. Always false without watermarks.
-    pub fn is_future(&self, timestamp: i64) -> bool {
+    pub(crate) fn is_future(&self, timestamp: i64) -> bool {
         is_ahead(timestamp, self.wall_clock) && self.plan.settings.has_watermarks
     }
 
@@ -176,20 +176,20 @@ impl Task {
     /// Returns how far future-dated records may advance stream time by now: to their highest
     /// timestamp, but not past the wall clock. Only the latest run of such records counts. Returns
     /// `None` if there is none, or all of it is still in the future.
-    pub fn overtaken_time(&self) -> Option<i64> {
+    pub(crate) fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead?;
         (ahead.earliest <= self.wall_clock).then(|| ahead.latest.min(self.wall_clock))
     }
 
     /// Returns the timestamp of the last record, as long as that lies in the future.
-    pub fn future_time(&self) -> Option<i64> {
+    pub(crate) fn future_time(&self) -> Option<i64> {
         let time = self.bounds.ahead?.last;
         self.is_future(time).then_some(time)
     }
 
     /// Advances stream time as the wall clock catches up with future-dated records that the task
     /// has already read. Their timestamps do not count towards stream time before then.
-    pub fn follow_clock(&mut self) {
+    pub(crate) fn follow_clock(&mut self) {
         if let Some(ahead) = self.bounds.ahead
             && let Some(time) = self.overtaken_time()
         {
@@ -220,7 +220,7 @@ impl Task {
 
     /// Returns the oldest timestamp that the task may still emit from records buffered in its state
     /// stores. Returns `None` if none of its operators delays records.
-    pub fn output_time(&self) -> Option<i64> {
+    pub(crate) fn output_time(&self) -> Option<i64> {
         let subtopology = &self.plan.subtopologies[&self.id.subtopology];
         let holders = self.plan.holders(subtopology);
         holders.map(|holder| self.output_time_of(&holder)).min()
@@ -240,7 +240,7 @@ impl Task {
     /// Returns the stream time that decides when the store's windows close. It is the highest
     /// stream time among the windowed processor nodes that use the store, or `None` if none of them
     /// has one.
-    pub fn store_time(&self, store: StoreId) -> Option<i64> {
+    pub(crate) fn store_time(&self, store: StoreId) -> Option<i64> {
         self.plan.store_clocks[store]
             .iter()
             .filter_map(|node| self.node_times.get(node).copied())
@@ -249,7 +249,7 @@ impl Task {
 
     /// Closes the windows of all the task's nodes as if a record with the timestamp `time` had
     /// arrived.
-    pub fn close_windows(&mut self, time: i64) -> Result {
+    pub(crate) fn close_windows(&mut self, time: i64) -> Result {
         let plan = self.plan.clone();
         let before = self.node_times.clone();
         for &node in &plan.subtopologies[&self.id.subtopology].nodes {
@@ -261,7 +261,7 @@ impl Task {
 
     /// Advances a processor node's event time to `time` without a record, so that its windows which
     /// are due by then close.
-    pub fn close_windows_of(&mut self, node: NodeId, time: i64) -> Result {
+    pub(crate) fn close_windows_of(&mut self, node: NodeId, time: i64) -> Result {
         let plan = self.plan.clone();
         let timing = plan.topology.nodes[node].timing;
         if timing.emits_on_close {
@@ -296,7 +296,7 @@ impl Task {
     /// Defers closing the windows of `node` up to `timestamp` until the record cache flush in
     /// progress ends. Returns false if there is no such flush, so that the caller can close them
     /// now.
-    pub fn postpones(&mut self, node: NodeId, timestamp: i64) -> bool {
+    pub(crate) fn postpones(&mut self, node: NodeId, timestamp: i64) -> bool {
         let time = self.trusted_time(timestamp);
         let Some(postponed) = &mut self.bounds.postponed else {
             return false;

@@ -1,6 +1,6 @@
 //! A write's way from a processor through the cache to the changelog.
 
-use ottla_log::record::estimate_size_upper_bound;
+use ottla_record::estimate_size_upper_bound;
 
 use super::{OutgoingRecord, Output, Route, Task};
 use crate::state::{Layout, ReadDepth, Store, TimestampedValue, WriteContext};
@@ -15,14 +15,14 @@ const HAS_STORE: &str = "a task has the stores of its nodes";
 
 impl Task {
     /// Returns the task's state store with this id. Panics if the task has no such store.
-    pub fn store(&mut self, id: StoreId) -> &mut Store {
+    pub(crate) fn store(&mut self, id: StoreId) -> &mut Store {
         self.stores.get_mut(&id).expect(HAS_STORE)
     }
 
     /// Writes a value with its timestamp; a null deletes.
     ///
     /// A table's `headers` go downstream with a flush, those of other stores into the changelog.
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         id: StoreId,
         key: &impl Serde,
@@ -114,7 +114,7 @@ impl Task {
     /// Fails if a session window's `key` and aggregate `value` would not fit in a changelog record
     /// of store `id`. When merging sessions, call it before deleting the old sessions, so that a
     /// failure does not lose them.
-    pub fn check_session_size(&self, id: StoreId, key: &impl Serde, value: &[u8]) -> Result {
+    pub(crate) fn check_session_size(&self, id: StoreId, key: &impl Serde, value: &[u8]) -> Result {
         let may_exceed =
             value.len() + 2 * KEY_BYTES_MAX > self.plan.settings.producer.max_request_size;
         if may_exceed && let Some(topic) = &self.plan.changelogs[id] {
@@ -125,14 +125,14 @@ impl Task {
     }
 
     /// Empties the caches, and keeps all the output that this gives in the task.
-    pub fn flush_caches(&mut self) -> Result {
+    pub(crate) fn flush_caches(&mut self) -> Result {
         self.flush(|_| Ok(()))
     }
 
     /// Empties the caches: tables forward their latest values, and changelogs get them.
     ///
     /// `take` is offered the output whenever much has gathered.
-    pub fn flush<E: From<Error>>(
+    pub(crate) fn flush<E: From<Error>>(
         &mut self,
         mut take: impl FnMut(&mut Output) -> Result<(), E>,
     ) -> Result<(), E> {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 /// Computes Java's `String.hashCode`.
-pub fn hash(text: &str) -> u32 {
+pub(crate) fn hash(text: &str) -> u32 {
     text.encode_utf16().fold(0, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(unit.into())
     })
@@ -11,7 +11,7 @@ pub fn hash(text: &str) -> u32 {
 
 /// Sorts the elements into the iteration order of a Java `HashSet` to which they were added one by
 /// one. `hash` must give Java's `hashCode`.
-pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
+pub(crate) fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
     let mut elements: Vec<T> = elements.into_iter().collect();
     let buckets = (elements.len() * 4).div_ceil(3).next_power_of_two().max(16);
     elements.sort_by_cached_key(|element| (hash(element) ^ hash(element) >> 16) as usize % buckets);
@@ -22,7 +22,7 @@ pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32
 /// nodes in Kafka Streams' order. A plain sort would not do: Java's sort keys change between
 /// insertions, so its order depends on the tree's shape.
 #[derive(Clone, Default)]
-pub struct TreeSet(Option<Box<Branch>>);
+pub(crate) struct TreeSet(Option<Box<Branch>>);
 
 /// A node of a red-black tree that imitates Java's `TreeSet`, so that a topology is described in
 /// the same order as in Kafka Streams.
@@ -35,13 +35,13 @@ struct Branch {
 
 impl TreeSet {
     /// Inserts `element` into this imitation of Java's `TreeSet`, comparing elements by `order`.
-    pub fn insert(&mut self, element: usize, order: &impl Fn(usize, usize) -> Ordering) {
+    pub(crate) fn insert(&mut self, element: usize, order: &impl Fn(usize, usize) -> Ordering) {
         self.insert_into_subtree(element, order);
         self.paint(false);
     }
 
     /// Returns the elements in the tree's left-to-right order.
-    pub fn elements(&self) -> Vec<usize> {
+    pub(crate) fn elements(&self) -> Vec<usize> {
         let Some(branch) = &self.0 else {
             return Vec::new();
         };

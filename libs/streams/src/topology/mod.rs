@@ -81,6 +81,7 @@ pub(crate) enum NodeKind {
 }
 
 impl Topology {
+    /// Creates a topology without nodes.
     pub fn new() -> Self {
         Self::default()
     }
@@ -290,12 +291,12 @@ impl Topology {
 
 impl NodeSpec {
     /// Returns the topics of a source, or none for any other node.
-    pub fn topics(&self) -> &[String] {
+    pub(crate) fn topics(&self) -> &[String] {
         self.source().map_or(&[], |source| &source.topics)
     }
 
     /// Returns the node's source definition, or `None` if it is not a source node.
-    pub fn source(&self) -> Option<&Source> {
+    pub(crate) fn source(&self) -> Option<&Source> {
         if let NodeKind::Source(source) = &self.kind {
             Some(source)
         } else {
@@ -306,21 +307,27 @@ impl NodeSpec {
 
 impl NodeKind {
     /// Creates a processor node. `supplier` makes one processor for each task.
-    pub fn processor<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>>(
+    pub(crate) fn processor<
+        K: Data,
+        V: Data,
+        KOut: Data,
+        VOut: Data,
+        P: Processor<K, V, KOut, VOut>,
+    >(
         supplier: impl Fn() -> P + Shared,
     ) -> Self {
         Self::Processor(Arc::new(move || box_processor(supplier())))
     }
 
     /// Creates a processor node from a closure that handles each record.
-    pub fn step<K: Data, V: Data, KOut: Data, VOut: Data>(
+    pub(crate) fn step<K: Data, V: Data, KOut: Data, VOut: Data>(
         step: impl Fn(&mut Context<'_, KOut, VOut>, Record<K, V>) -> Result + Shared,
     ) -> Self {
         Self::Processor(supplier(StatelessProcessor(Arc::new(step))))
     }
 
     /// Creates a node that forwards every record unchanged.
-    pub fn pass_through<K: Data, V: Data>() -> Self {
+    pub(crate) fn pass_through<K: Data, V: Data>() -> Self {
         Self::step::<K, V, K, V>(|cx, record| cx.forward(record))
     }
 }

@@ -98,19 +98,19 @@ impl Timing {
     /// Tells whether an input's records must be processed in timestamp order. They must if they
     /// look up rows in a joined table, are windowed, or are set to keep their order. A table that
     /// is only the target of lookups needs no ordering.
-    pub fn is_of_events(self) -> bool {
+    pub(crate) fn is_of_events(self) -> bool {
         self.looks_up || self.keeps_order || self.grace_ms.is_some()
     }
 
     /// Tells whether this input is a table that must be read to its current end before each stream
     /// record is processed, instead of being interleaved by timestamp.
-    pub fn is_read_ahead(self, settings: &Settings) -> bool {
+    pub(crate) fn is_read_ahead(self, settings: &Settings) -> bool {
         !self.is_of_events() && (self.is_derived_table || settings.joins_current_rows)
     }
 
     /// Builds a detector of timestamps that jump too far ahead, as when a producer's clock is fast.
     /// The detector judges an input record by looking ahead at the records that follow it.
-    pub fn lookahead(self) -> Lookahead {
+    pub(crate) fn lookahead(self) -> Lookahead {
         // The readers of an ordered output may have any grace.
         let grace_ms = if self.keeps_order {
             0
@@ -122,7 +122,7 @@ impl Timing {
 
     /// Describes how the processor `node` delays records: for how long, and by which node's stream
     /// time. Both come from this `Timing`; by default, the stream time is that of `node` itself.
-    pub fn holder(self, node: NodeId) -> DelayingNode {
+    pub(crate) fn holder(self, node: NodeId) -> DelayingNode {
         DelayingNode {
             clock: self.clock.unwrap_or(node),
             delay_ms: self.delay_ms,
@@ -134,7 +134,7 @@ impl TimeOrdering {
     /// Works out which of the topology's sources must be processed in timestamp order, and which
     /// upstream subtopologies' progress they must wait for. The result is empty if event-time
     /// watermarks are disabled.
-    pub fn of(plan: &Plan) -> Self {
+    pub(crate) fn of(plan: &Plan) -> Self {
         let none = vec![false; plan.topology.nodes.len()];
         let mut order = Self {
             is_feeding: none.clone(),
@@ -269,7 +269,7 @@ impl Writer {
 impl Plan {
     /// Returns the store that the table `source` fills, if that is all which its records change.
     /// The table can then be loaded again, since no result has to be taken back.
-    pub fn lookup_store(&self, source: NodeId) -> Option<LookupStore> {
+    pub(crate) fn lookup_store(&self, source: NodeId) -> Option<LookupStore> {
         self.topology.nodes[source]
             .source()
             .filter(|source| source.is_table)?;

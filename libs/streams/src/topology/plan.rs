@@ -58,7 +58,7 @@ pub(crate) struct Global {
 impl Plan {
     /// Builds a topology's execution plan under `config`. If the topology needs transactions, they
     /// are enabled even though exactly-once is not configured.
-    pub fn new(topology: Topology, config: &StreamsConfig) -> Result<Arc<Self>> {
+    pub(crate) fn new(topology: Topology, config: &StreamsConfig) -> Result<Arc<Self>> {
         let invalid = |sentence: String| ErrorKind::Config.because(sentence);
         let settings = Settings::read(&config.0).map_err(invalid)?;
         let configured = Self::build(topology, settings, None)?;
@@ -192,7 +192,7 @@ impl Plan {
     }
 
     /// Builds a subtopology from its nodes, collecting their source topics and stores.
-    pub fn subtopology(&self, nodes: Vec<NodeId>) -> Subtopology {
+    pub(crate) fn subtopology(&self, nodes: Vec<NodeId>) -> Subtopology {
         let mut subtopology = Subtopology {
             nodes,
             ..Subtopology::default()
@@ -210,7 +210,7 @@ impl Plan {
     }
 
     /// Returns the nodes of a subtopology that hold records back until their windows close.
-    pub fn holders<'a>(
+    pub(crate) fn holders<'a>(
         &'a self,
         subtopology: &'a Subtopology,
     ) -> impl Iterator<Item = DelayingNode> + 'a {
@@ -225,7 +225,7 @@ impl Plan {
 
     /// Builds the topology description that is sent to the group coordinator. It equals that of
     /// Java's Kafka Streams, so Rust and Java members can share a group.
-    pub fn for_coordinator(&self) -> wire::Topology {
+    pub(crate) fn for_coordinator(&self) -> wire::Topology {
         let groups = self.copartition_groups();
         let mut subtopologies: Vec<_> = self
             .subtopologies

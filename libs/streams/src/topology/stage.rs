@@ -108,7 +108,7 @@ impl Topology {
 impl Plan {
     /// Returns what downstream tasks need in order to follow the progress of subtopology `id`: the
     /// group in which it commits, and its input and output topics.
-    pub fn stage(&self, id: u32) -> Stage {
+    pub(crate) fn stage(&self, id: u32) -> Stage {
         let subtopology = &self.subtopologies[&id];
         let sinks = subtopology
             .nodes

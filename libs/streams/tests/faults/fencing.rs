@@ -4,14 +4,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, LinkEffect, Producer, ProducerConfig,
     ProducerRecord, SessionConfig, Target,
 };
-use ottla_log::record::Compressors;
 use ottla_node::config::BrokerConfig;
+use ottla_record::Compressors;
 use ottla_sim::{ProcessId, Program, ProgramEvent, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
@@ -193,7 +194,13 @@ impl Site {
         };
         let consumer = Rc::new(RefCell::new(Consumer::assign(
             config,
-            vec![((topic.into(), 0), None)],
+            vec![(
+                TopicPartition {
+                    topic: topic.into(),
+                    partition: 0,
+                },
+                None,
+            )],
         )));
         self.spawn(Process::Reader(consumer.clone()));
         self.pass(2_000);

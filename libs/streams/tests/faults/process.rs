@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, LinkEffect, Producer};
-use ottla_log::record::Compressors;
+use ottla_record::Compressors;
 use ottla_sim::{Program, ProgramEvent};
 use ottla_streams::runtime::StreamThread;
 

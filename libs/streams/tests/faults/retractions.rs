@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Producer, ProducerConfig, ProducerRecord, SessionConfig, Target};
-use ottla_log::record::Compressors;
 use ottla_node::config::BrokerConfig;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -18,6 +17,7 @@ use ottla_protocol::messages::{
     DeleteGroupsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::{Request, Uuid};
+use ottla_record::Compressors;
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;

@@ -87,7 +87,7 @@ impl Dispatcher {
     }
 
     /// Wakes the task that waits on `waiting`, from the dispatcher's thread.
-    pub fn wake(&self, waiting: Arc<Notify>) {
+    pub(crate) fn wake(&self, waiting: Arc<Notify>) {
         self.shared.add(|jobs| {
             jobs.wakes.push(waiting);
             true
@@ -117,7 +117,7 @@ impl Dispatcher {
     }
 
     /// Runs `work` at `at`, never before.
-    pub fn run_at(&self, at: Instant, work: Arc<dyn Work>) {
+    pub(crate) fn run_at(&self, at: Instant, work: Arc<dyn Work>) {
         self.shared.add(|jobs| {
             jobs.timers_made += 1;
             let is_next = jobs.timers.peek().is_none_or(|next| at < next.key.0.0);

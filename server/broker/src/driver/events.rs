@@ -4,9 +4,9 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ottla_base::feed::Feed;
 use ottla_base::time::Timestamp;
-use ottla_base::trace::TraceEvent;
+use ottla_node::feed::Feed;
+use ottla_node::trace::TraceEvent;
 use tokio::sync::broadcast::{Receiver, Sender, channel};
 
 /// The most events by which a watcher may lag. One that lags further starts over.
@@ -39,7 +39,7 @@ impl Default for Events {
 
 impl Events {
     /// Tells whether any client is subscribed to the node's event feed.
-    pub fn are_watched(&self) -> bool {
+    pub(crate) fn are_watched(&self) -> bool {
         self.watchers.load(Ordering::Relaxed) > 0
     }
 
@@ -56,7 +56,7 @@ pub(crate) struct WatcherGuard<'a>(&'a Events);
 impl<'a> WatcherGuard<'a> {
     /// Subscribes to the node's event feed, and returns a guard and the receiver. The count of
     /// subscribers stays raised until the guard is dropped.
-    pub fn begin(events: &'a Events) -> (Self, Receiver<Arc<Feed>>) {
+    pub(crate) fn begin(events: &'a Events) -> (Self, Receiver<Arc<Feed>>) {
         let receiver = events.sender.subscribe();
         events.watchers.fetch_add(1, Ordering::Relaxed);
         (Self(events), receiver)

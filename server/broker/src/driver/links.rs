@@ -101,7 +101,7 @@ impl Drop for Links {
 
 impl Links {
     /// Creates an empty set of links, whose tasks will run on `runtime`.
-    pub fn new(runtime: Handle) -> Self {
+    pub(crate) fn new(runtime: Handle) -> Self {
         Self {
             runtime,
             open: Arc::default(),
@@ -110,7 +110,7 @@ impl Links {
 
     /// Opens an outgoing connection for `owner`, sends a frame on it or closes it, as `effect`
     /// asks.
-    pub fn perform<S: Durable>(
+    pub(crate) fn perform<S: Durable>(
         &self,
         owner: LinkOwner,
         effect: LinkEffect,

@@ -75,7 +75,7 @@ impl<M, E> Mailbox<M, E> {
 
     /// Calls `look` on the mailbox's state machine if the machine is idle. Returns `None` if a
     /// thread is running it or events are waiting.
-    pub fn at_rest<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
+    pub(crate) fn at_rest<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
         let inbox = self.lock();
         if inbox.events.is_empty() {
             inbox.machine.as_deref().map(look)

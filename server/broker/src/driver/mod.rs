@@ -40,10 +40,8 @@ use incidents::IncidentLog;
 use links::Links;
 use meters::Meters;
 use ottla_base::ids::{ConnectionId, ShardId};
-use ottla_base::trace::Traces;
 use ottla_client::network::LinkEffect;
-use ottla_log::record::compression::Compressors;
-use ottla_node::broker::journal::Journal;
+use ottla_node::broker::journal::{self, Journal};
 use ottla_node::broker::log_dirs::LogDirs;
 use ottla_node::broker::{
     ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, ShardEvent, router,
@@ -54,8 +52,10 @@ use ottla_node::controller::MetadataReplica;
 use ottla_node::machine::{Cx, Effect, Effects, LinkOwner, Machine, Waiter};
 use ottla_node::metadata::Published;
 use ottla_node::metrics::ProduceStage;
+use ottla_node::trace::Traces;
 use ottla_node::zookeeper::ZooKeeper;
 use ottla_protocol::ApiKey;
+use ottla_record::compression::Compressors;
 use ready::{Backlog, MachineId, ReadyQueue};
 use slot::{DrivenMachine, Slot};
 use stages::{QueuedEvent, TimedShard};
@@ -201,20 +201,17 @@ impl<S: Durable> Driver<S> {
             }
         };
         let shards = node.shards.into_iter().enumerate().map(timed).collect();
-        let mut start = |group| {
-            Syncer::start(
-                runtime.clone(),
-                group,
-                watchdog.store_for(Caller::Syncer, &store),
-            )
+        let mut start = |group, threads, is_awaited| {
+            let caller = Caller::Syncer(is_awaited);
+            let stores = (0..threads).map(|_| watchdog.store_for(caller, &store));
+            Syncer::start(&runtime, group, stores.collect())
         };
 
         let syncers = DiskGroup::all(&node.config)
-            .map(&mut start)
+            .map(|group| start(group, 1, node.config.ottla_log_sync == "batch"))
             .collect::<Result<_, _>>()?;
         let journal_syncers = (0..node.journals.len())
-            .map(DiskGroup::LogDir)
-            .map(start)
+            .map(|log_dir| start(DiskGroup::LogDir(log_dir), journal::SYNCS_MAX, true))
             .collect::<Result<_, _>>()?;
         let watched = |journal| Slot::new(journal, &watchdog.store_for(Caller::LogDirs, &store));
         let journals = node.journals.into_iter().map(watched).collect();
@@ -296,7 +293,7 @@ impl<S: Durable> Driver<S> {
 
     /// Delivers a message to the broker component that it addresses, such as a shard or a
     /// connection. Then runs every component that has work as a result.
-    pub fn tell(&self, message: Message<S>) {
+    pub(crate) fn tell(&self, message: Message<S>) {
         let mut ready = ReadyQueue::for_io_thread();
         self.post(message, &mut ready);
         self.run(ready);
@@ -304,7 +301,7 @@ impl<S: Durable> Driver<S> {
 
     /// Asks for the node's leaderships to be moved to other brokers, and waits until they have
     /// moved. The node keeps serving clients meanwhile.
-    pub async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         self.tell(Node::leave_message());
         self.relieved.notified().await;
     }
@@ -318,14 +315,21 @@ impl<S: Durable> Driver<S> {
     }
 
     /// Returns the newest published metadata.
-    pub fn published(&self) -> Arc<Published> {
+    pub(crate) fn published(&self) -> Arc<Published> {
         self.connections.published()
     }
 
     /// Waits until the cluster has admitted the broker, so that it may serve clients.
-    pub async fn let_in(&self) {
+    pub(crate) async fn let_in(&self) {
         self.until(|published| self.identity.is_let_in(&published.image))
             .await;
+    }
+
+    /// Returns the report for `ottla status`, if this node reaches no active controller.
+    pub(crate) fn status_without_quorum(&self) -> Option<String> {
+        let now = self.clock.now();
+        let mailbox = &self.controller.mailbox;
+        mailbox.at_rest(|driven| driven.machine.status_without_quorum(now))?
     }
 
     /// Waits until the published metadata satisfies `holds`.

@@ -54,7 +54,7 @@ pub(super) fn close_failed_login(outbox: &dyn Outbox, explanation: &str) {
 
 /// The queue of response data that waits to be written to a client's TCP socket.
 #[derive(Debug)]
-pub struct TcpOutbox {
+pub(crate) struct TcpOutbox {
     writer: Writer,
     queue: Mutex<VecDeque<Chunk<Slice>>>,
     /// Bytes queued or being written.
@@ -79,7 +79,7 @@ pub struct TcpOutbox {
 /// The outcome of writing a connection's queued responses to its socket: all sent, or the reason
 /// why the write stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flushed {
+pub(crate) enum Flushed {
     /// Everything queued was sent, or another thread is sending it.
     All,
     /// The socket takes no more for now.
@@ -94,7 +94,11 @@ impl TcpOutbox {
     /// Creates an empty queue of responses to write to `socket`. When the socket cannot take
     /// everything at once, `dispatcher` wakes the task that awaits [`stuck`](Self::stuck), which
     /// sends the rest.
-    pub fn new(socket: impl Into<Writer>, dispatcher: Dispatcher, memory: Arc<Memory>) -> Self {
+    pub(crate) fn new(
+        socket: impl Into<Writer>,
+        dispatcher: Dispatcher,
+        memory: Arc<Memory>,
+    ) -> Self {
         Self {
             writer: socket.into(),
             queue: Mutex::default(),
@@ -112,14 +116,14 @@ impl TcpOutbox {
 
     /// Waits until a flush has left bytes unsent or the connection must close. The caller must then
     /// call `drain`.
-    pub async fn stuck(&self) {
+    pub(crate) async fn stuck(&self) {
         self.stuck.notified().await;
     }
 
     /// Runs `work` without waking the connection's task for responses queued meanwhile. Call it
     /// from that task, which is awake already. Returns `true` if the caller must then call
     /// [`drain`](Self::drain) to send them.
-    pub fn attend(&self, work: impl FnOnce()) -> bool {
+    pub(crate) fn attend(&self, work: impl FnOnce()) -> bool {
         self.is_attended.store(true, Ordering::SeqCst);
         work();
         self.is_attended.store(false, Ordering::SeqCst);
@@ -138,7 +142,7 @@ impl TcpOutbox {
     /// Sends the queued responses, as [`drain`](Self::drain) does. Gives up and returns `false` if
     /// the client stops reading while the memory that its responses hold is needed for other
     /// clients.
-    pub async fn drain_in_time(&self) -> bool {
+    pub(crate) async fn drain_in_time(&self) -> bool {
         tokio::select! {
             biased;
             drained = self.drain() => drained,
@@ -170,17 +174,17 @@ impl TcpOutbox {
     }
 
     /// Returns the number of bytes not sent yet.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of bytes sent.
-    pub fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
 
     /// Closes the connection at once, without sending what is queued.
-    pub fn shut_down(&self) {
+    pub(crate) fn shut_down(&self) {
         self.closing.store(true, Ordering::Release);
         self.writer.say_goodbye();
         let _ = rustix::net::shutdown(self.writer.socket(), rustix::net::Shutdown::Both);
@@ -188,7 +192,7 @@ impl TcpOutbox {
 
     /// Waits until everything queued is sent. Returns `false` if the connection is closing or the
     /// peer is gone.
-    pub async fn drain(&self) -> bool {
+    pub(crate) async fn drain(&self) -> bool {
         loop {
             // The caller shuts the socket down next, so the last frame must have left: one that was
             // queued just before the close, or that another thread is still writing.
@@ -216,7 +220,7 @@ impl TcpOutbox {
     }
 
     /// Sends as much of the queued data as the socket accepts without blocking.
-    pub fn try_flush(&self) -> Flushed {
+    pub(crate) fn try_flush(&self) -> Flushed {
         self.flush_with_lock(|| match self.sending.try_lock() {
             Ok(sending) => Some(sending),
             Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),

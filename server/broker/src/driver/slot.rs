@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_base::time::Instant;
-use ottla_base::trace::Traces;
 use ottla_log::LogStore;
 use ottla_node::machine::{Effects, Machine};
+use ottla_node::trace::Traces;
 
 use crate::driver::mailbox::Mailbox;
 

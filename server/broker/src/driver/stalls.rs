@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use ottla_base::ids::{LogDirId, ShardId};
-use ottla_base::trace::Traces;
 use ottla_node::CloseCause;
 use ottla_node::broker::stall::{CLOSE_REASON, Stall, is_refusable};
 use ottla_node::broker::{Message, ShardEvent};
 use ottla_node::machine::{Cx, Effects};
+use ottla_node::trace::Traces;
 
 use super::Driver;
 use super::ready::ReadyQueue;

@@ -1,9 +1,9 @@
 //! Syncs files in the background.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::Builder;
 
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use ottla_log::StoreError;
 use ottla_node::broker::router;
 use ottla_node::machine::{SyncCompletion, SyncOutcome, SyncTarget};
@@ -14,9 +14,8 @@ use super::disks::DiskGroup;
 use super::ready::ReadyQueue;
 use crate::store::{Durable, File};
 
-/// A thread that syncs files. Requests that arrive during a sync are handled together, with each
-/// file synced once. The thread starts before it is needed, since the system may refuse a new
-/// thread later.
+/// The threads that sync files. They start before they are needed, since the system may refuse a
+/// new thread later.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
     pub(super) group: DiskGroup,
@@ -26,17 +25,27 @@ pub(super) struct Syncer<S: Durable> {
 type Job<S> = ((Vec<SyncTarget<S>>, SyncCompletion), Arc<Driver<S>>);
 
 impl<S: Durable> Syncer<S> {
-    /// Starts the background thread that syncs files to disk for `group`. The thread exits when the
-    /// syncer is dropped.
-    pub(super) fn start(runtime: Handle, group: DiskGroup, store: S) -> Result<Self, String> {
-        let (queue, jobs) = channel();
-        let started = Builder::new().name("ottla-sync".into()).spawn(move || {
-            let _runtime = runtime.enter();
-            run_sync_thread(&jobs, group, &store);
-        });
-        started
-            .map(|_| Self { group, queue })
-            .map_err(|error| format!("no threads: {error}"))
+    /// Starts a thread for each of the `stores`, which exits when the syncer is dropped.
+    ///
+    /// A sole thread handles the requests that arrive during a sync together, with each file synced
+    /// once. Several threads take one request each, so that none waits for another.
+    pub(super) fn start(
+        runtime: &Handle,
+        group: DiskGroup,
+        stores: Vec<S>,
+    ) -> Result<Self, String> {
+        let (queue, jobs) = unbounded();
+        let together_max = if stores.len() == 1 { usize::MAX } else { 1 };
+        for store in stores {
+            let runtime = runtime.clone();
+            let jobs = jobs.clone();
+            let started = Builder::new().name("ottla-sync".into()).spawn(move || {
+                let _runtime = runtime.enter();
+                run_sync_thread(&jobs, together_max, group, &store);
+            });
+            started.map_err(|error| format!("no threads: {error}"))?;
+        }
+        Ok(Self { group, queue })
     }
 
     /// Queues `targets` to be synced to disk by the sync thread. Afterwards the completion `then`
@@ -52,12 +61,18 @@ impl<S: Durable> Syncer<S> {
     }
 }
 
-/// Runs the thread that syncs files to disk for the disk group `own`. It handles all waiting jobs
-/// as one batch, and sends each outcome to the state machine that asked for it.
-fn run_sync_thread<S: Durable>(jobs: &Receiver<Job<S>>, own: DiskGroup, store: &S) {
+/// Runs the thread that syncs files to disk for the disk group `own`. It handles up to
+/// `together_max` waiting jobs as one batch, and sends each outcome to the machine that asked.
+fn run_sync_thread<S: Durable>(
+    jobs: &Receiver<Job<S>>,
+    together_max: usize,
+    own: DiskGroup,
+    store: &S,
+) {
     while let Ok((first, driver)) = jobs.recv() {
         let group: Vec<_> = std::iter::once(first)
             .chain(jobs.try_iter().map(|(sync, _)| sync))
+            .take(together_max)
             .collect();
         let outcomes = sync_all(store, &group);
         let mut ready = ReadyQueue::for_io_thread();

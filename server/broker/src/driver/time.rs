@@ -34,7 +34,7 @@ impl Clock {
 
     /// Converts a deadline on the node's monotonic clock to a `std::time::Instant`. The result is
     /// capped at one day from now, since the system cannot represent every distant time.
-    pub fn instant(&self, at: Instant) -> std::time::Instant {
+    pub(crate) fn instant(&self, at: Instant) -> std::time::Instant {
         let left = Duration::from_micros(at.0.saturating_sub(self.monotonic().0));
         std::time::Instant::now() + left.min(Duration::from_hours(24))
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
-use ottla_log::record::{BatchHeader, CompressionType, Compressors, Walk};
+use ottla_record::{BatchHeader, CompressionType, Compressors, Walk};
 
 /// The size of the smallest batch to queue. A shorter one is checked faster than another thread
 /// could pick it up.

@@ -29,7 +29,8 @@ pub(super) enum Caller {
     Shard(usize),
     Controller,
     LogDirs,
-    Syncer,
+    /// Whether the acknowledgements wait for its syncs.
+    Syncer(bool),
 }
 
 /// A monitor that detects stalled disks from file operations that do not finish.
@@ -186,7 +187,7 @@ impl<S: Durable> Watchdog<S> {
 
             is_controller_stuck |=
                 *caller == Caller::Controller && waited_ms >= CONTROLLER_STUCK_MS;
-            let is_in_background = *caller == Caller::Syncer && !driver.config.syncs_batches();
+            let is_in_background = *caller == Caller::Syncer(false);
             let timeouts = if is_in_background { SYNC_TIMEOUTS } else { 1 };
             if let Some(report) = seen.report(timeouts * driver.config.ottla_log_stall_timeout_ms) {
                 let caller = *caller;

@@ -30,13 +30,13 @@ pub(super) struct ZooKeeperLogin {
     pub outbox: Arc<dyn Outbox>,
     pub security: Arc<Security>,
     pub host: IpAddr,
-    pub has_certificate: bool,
+    pub(crate) has_certificate: bool,
     pub stage: Mutex<Stage>,
     /// Tells the node that the client may have its session.
-    pub logged_in: Box<dyn Fn() + Send + Sync>,
+    pub(crate) logged_in: Box<dyn Fn() + Send + Sync>,
     /// The task that closes the connection when the login expires. It is dropped with the
     /// connection.
-    pub expiry: Mutex<JoinSet<()>>,
+    pub(crate) expiry: Mutex<JoinSet<()>>,
 }
 
 /// The progress of a ZooKeeper client's login.

@@ -1,12 +1,12 @@
-//! `/events`: streams this node's events to watchers. See [`ottla_base::feed`].
+//! `/events`: streams this node's events to watchers. See [`ottla_node::feed`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket};
 use bytes::Bytes;
-use ottla_base::feed::{self, Feed};
 use ottla_base::ids::NodeId;
+use ottla_node::feed::{self, Feed};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::time::sleep;

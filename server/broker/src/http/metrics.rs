@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 use ottla_lag::{Cause, GroupStatus, Report};
 use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
 use ottla_node::metrics::CONTENT_TYPE;
-use ottla_part::Metrics;
+use ottla_service::Metrics;
 
 use crate::driver::metrics::{Metered, Process};
 use crate::http::page::plain;
@@ -16,13 +16,8 @@ use crate::lag::{CLUSTER, Lag};
 /// How long a scrape waits for the shards, whose disks may stall.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Responds to a Prometheus scrape with the node's metrics.
-pub async fn respond(node: &dyn Metered) -> Response<Body> {
-    respond_with(node, None).await
-}
-
 /// Responds to a scrape, including the lag of the groups that the node coordinates.
-pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Response<Body> {
+pub(super) async fn respond(node: &dyn Metered, lag: Option<&Lag>) -> Response<Body> {
     let Ok(Ok(shards)) = tokio::time::timeout(PATIENCE, node.measure()).await else {
         return plain(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -41,7 +41,7 @@ static FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| folder_of(env::var_o
 const BUILDING: &str = "building.txt";
 
 /// Tells the user of a binary without the page how to get it.
-pub const MISSING: &str = "this binary has no page: `cargo xtask install` or `cargo xtask dist` in Ottla's repository builds one that has it";
+pub(crate) const MISSING: &str = "this binary has no page: `cargo xtask install` or `cargo xtask dist` in Ottla's repository builds one that has it";
 
 /// Tells the user of a binary with the other pages where the manual is.
 const MANUAL_MISSING: &str = "This binary was built without the manual. Read it in the folder docs of Ottla's repository, or build a binary that has it by `cargo xtask install`.";
@@ -87,7 +87,7 @@ pub(crate) fn redirect_to_console(request: &Request) -> Response<Body> {
 /// Responds to a request for a static file. A path without an extension gets an HTML page. That is
 /// the console below `/console/`, a page of the manual below `/docs/`, and the playground
 /// elsewhere.
-pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
+pub(crate) async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
     }
@@ -270,7 +270,7 @@ fn html(status: StatusCode, text: String) -> Response<Body> {
 
 /// Tells whether this build can serve the web UI, either from files embedded in the binary or from
 /// a folder.
-pub fn is_there() -> bool {
+pub(crate) fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
 }
 

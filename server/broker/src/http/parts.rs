@@ -26,7 +26,7 @@ use super::lake;
 use super::rights::Rights;
 use crate::lag::Endpoint;
 
-ottla_part::keys! {
+ottla_service::keys! {
     pub(crate) const URL_KEYS;
     /// The URL of the schema registry that the console shows.
     REGISTRY_URL = "ottla.console.registry.url", OptionalText("none");
@@ -147,7 +147,7 @@ impl Parts {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "part_not_configured",
                 format!(
-                    "the part {name} is not set up: start it with `{command}`, and set {key} to its URL"
+                    "the service {name} is not set up: start it with `{command}`, and set {key} to its URL"
                 ),
             )
         })?;
@@ -223,7 +223,7 @@ pub(super) fn check_request(method: &Method, path: &str) -> Result<(), Error> {
     if !["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].contains(&method.as_str()) {
         return Err(Error::bad_request(
             StatusCode::METHOD_NOT_ALLOWED,
-            format!("no part takes {method}"),
+            format!("no service takes {method}"),
         ));
     }
 
@@ -283,7 +283,7 @@ impl Upstream<'_> {
             return Ok(());
         }
         Err(Error::forbidden(format!(
-            "the part {} asks for no login, so {}Alter on the cluster",
+            "the service {} asks for no login, so {}Alter on the cluster",
             self.name,
             ottla_auth::NEEDS_PERMISSION
         )))
@@ -340,12 +340,14 @@ impl Upstream<'_> {
             io::ErrorKind::ConnectionRefused => Error::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "part_not_running",
-                format!("the part {name} does not run at {endpoint:?}: start it with `{command}`"),
+                format!(
+                    "the service {name} does not run at {endpoint:?}: start it with `{command}`"
+                ),
             ),
             _ => Error::new(
                 StatusCode::BAD_GATEWAY,
                 "part_failed",
-                format!("the part {name} at {endpoint:?}: {error}"),
+                format!("the service {name} at {endpoint:?}: {error}"),
             ),
         }
     }

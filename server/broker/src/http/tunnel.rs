@@ -11,30 +11,16 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
-use ottla_client::network::Target;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use ottla_link::link::{self, Receiver, Sender};
-use ottla_link::transport::Transport;
+use ottla_link::link::{Receiver, Sender};
 
 /// The timeout for sending the close frame to the client.
 const PARTING: Duration = Duration::from_millis(500);
 
-/// Opens a TCP connection to the broker at `target`, to which a WebSocket tunnel is to be relayed.
-pub async fn open(target: &Target) -> io::Result<TcpStream> {
-    link::connect(target).await
-}
-
-/// Relays frames between a WebSocket and a TCP connection until either closes. Each direction has
-/// its own backpressure, so a slow receiver does not block the other direction.
-pub async fn carry(socket: WebSocket, stream: TcpStream, node: i32) {
-    carry_link(socket, link::halves(Transport::plain(stream)), node).await;
-}
-
 /// Relays Kafka frames both ways between a WebSocket client and an established connection to the
 /// broker `node`, until either side closes. That connection may use TLS and the client's login.
-pub async fn carry_link(socket: WebSocket, (to_node, from_node): (Sender, Receiver), node: i32) {
+pub(crate) async fn carry(socket: WebSocket, (to_node, from_node): (Sender, Receiver), node: i32) {
     let (mut to_client, from_client) = socket.split();
     let (code, reason) = tokio::select! {
         end = forward_requests(from_client, to_node) => end,

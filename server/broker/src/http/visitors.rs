@@ -45,17 +45,17 @@ pub struct Visitor {
 
 /// The address of the client behind an HTTP request.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller(pub IpAddr);
+pub(crate) struct Caller(pub IpAddr);
 
 /// The client's address and authentication state on one HTTP connection.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionState {
-    pub caller: Caller,
+    pub(crate) caller: Caller,
     pub has_tls: bool,
     /// The user that the client's certificate names.
-    pub certified: Option<User>,
+    pub(crate) certified: Option<User>,
     /// Notified when a request on the connection has authenticated.
-    pub logged_in: Arc<Notify>,
+    pub(crate) logged_in: Arc<Notify>,
 }
 
 impl Visitors {

@@ -52,20 +52,9 @@ impl Outbox for SocketOutbox {
     }
 }
 
-/// Serves Kafka's protocol on a WebSocket until either side closes it.
-pub async fn serve(
-    socket: WebSocket,
-    service: Arc<dyn Service>,
-    peer: Peer,
-    dispatcher: Dispatcher,
-    memory: Arc<Memory>,
-) {
-    serve_with(socket, service, (peer, Proof::None), dispatcher, memory).await;
-}
-
 /// Serves Kafka's protocol on a WebSocket until it closes, with one frame in each binary message.
 /// `proof` holds the client's identity.
-pub async fn serve_with(
+pub(crate) async fn serve(
     mut socket: WebSocket,
     service: Arc<dyn Service>,
     (peer, proof): (Peer, Proof),

@@ -5,7 +5,7 @@ use ottla_lag::{RuleSet, Rules, Status};
 use ottla_link::http_client::is_https;
 use ottla_link::tls::Connector;
 use ottla_node::security::Keys;
-use ottla_part::keys;
+use ottla_service::keys;
 
 keys! {
     pub(crate) const RULE_KEYS;

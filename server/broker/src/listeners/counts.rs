@@ -53,7 +53,7 @@ struct Entry {
 impl ConnectionCounts {
     /// Creates the tracker of the broker's open connections, which enforces the connection limits
     /// in `config`.
-    pub fn new(config: &BrokerConfig) -> Arc<Self> {
+    pub(crate) fn new(config: &BrokerConfig) -> Arc<Self> {
         let state = State {
             config: config.clone(),
             by_listener: HashMap::new(),
@@ -69,7 +69,7 @@ impl ConnectionCounts {
 
     /// Applies the connection limits of a new configuration, and evicts any connections beyond
     /// them.
-    pub fn reconfigure(&self, config: &BrokerConfig) {
+    pub(crate) fn reconfigure(&self, config: &BrokerConfig) {
         let mut state = self.state();
         state.config.clone_from(config);
         state.evict_excess();
@@ -78,7 +78,7 @@ impl ConnectionCounts {
 
     /// Waits until `max.connections` allows another connection on `listener`, and reserves a slot
     /// for it.
-    pub async fn admit(self: &Arc<Self>, listener: &Arc<str>) -> CountedConnection {
+    pub(crate) async fn admit(self: &Arc<Self>, listener: &Arc<str>) -> CountedConnection {
         loop {
             let changed = self.changed.notified();
             if let Some(connection) = self.try_admit(listener) {
@@ -124,14 +124,14 @@ impl ConnectionCounts {
 impl CountedConnection {
     /// Records that the connection was used just now, since the least recently used ones are
     /// evicted first.
-    pub fn mark_used(&self) {
+    pub(crate) fn mark_used(&self) {
         self.entry
             .last_used
             .store(self.counts.clock.monotonic().0, Ordering::Relaxed);
     }
 
     /// Waits until this connection is chosen to be closed because the node has too many.
-    pub async fn evicted(&self) {
+    pub(crate) async fn evicted(&self) {
         self.entry.evicted.notified().await;
     }
 }

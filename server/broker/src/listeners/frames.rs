@@ -8,7 +8,6 @@ use std::task::{Context, Poll};
 use std::{fmt, io};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-pub use ottla_link::link::RESPONSE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
 use crate::memory::{COUNTED_MIN, Charge, Memory};
@@ -30,7 +29,7 @@ const PIPELINED_BYTES_MAX: usize = 100 * 1024;
 /// buffer, which is reused once they are all dropped. The reader holds no buffer while it waits
 /// between frames.
 #[derive(Debug)]
-pub struct FrameReader {
+pub(crate) struct FrameReader {
     buffer: BytesMut,
     frame_bytes_max: usize,
     /// Length of the last frame and its prefix: the next one is likely to be about as long.
@@ -42,7 +41,7 @@ pub struct FrameReader {
 
 /// An invalid length prefix, after which the stream cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FrameError {
+pub(crate) enum FrameError {
     /// The length prefix is negative.
     Negative(i32),
     /// The length prefix exceeds `socket.request.max.bytes`.
@@ -57,7 +56,7 @@ pub enum FrameError {
 impl FrameReader {
     /// Creates a reader of frames of at most `frame_bytes_max` bytes (`socket.request.max.bytes`).
     /// Long frames are charged to `memory`.
-    pub fn new(frame_bytes_max: usize, memory: Arc<Memory>) -> Self {
+    pub(crate) fn new(frame_bytes_max: usize, memory: Arc<Memory>) -> Self {
         Self {
             buffer: BytesMut::new(),
             frame_bytes_max,
@@ -68,12 +67,12 @@ impl FrameReader {
     }
 
     /// Changes the size limit, from the next frame on.
-    pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
+    pub(crate) fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
 
     /// Takes the next frame, without its prefix. Returns `None` if it has not fully arrived.
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(len) = self.next_frame_length()? else {
             return Ok(None);
         };
@@ -111,7 +110,7 @@ impl FrameReader {
 
     /// Tells whether the caller must reserve memory from the broker's budget before the next read.
     /// That is so if a large frame has partly arrived and no memory is reserved for it yet.
-    pub fn wants_memory(&self) -> bool {
+    pub(crate) fn wants_memory(&self) -> bool {
         self.charge.is_none()
             && self.buffer.len() >= COUNTED_MIN
             && self
@@ -121,18 +120,18 @@ impl FrameReader {
 
     /// Returns the share of the broker's memory budget that is reserved for the frame being read,
     /// if any.
-    pub fn charge(&self) -> Option<&Charge> {
+    pub(crate) fn charge(&self) -> Option<&Charge> {
         self.charge.as_ref()
     }
 
     /// Tells whether no bytes are buffered.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
 
     /// Reads once from `from` into the buffer, and returns the number of bytes read, or 0 at the
     /// end of the stream. It is cancel safe.
-    pub async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+    pub(crate) async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         let buffered = self.buffer.len();
         if self.wants_memory()
             && let Ok(Some(len)) = self.next_frame_length()

@@ -20,6 +20,7 @@ use crate::driver::outbox::TcpOutbox;
 use crate::driver::service::{Peer, Proof, Service, Session};
 use crate::listeners::counts::{ConnectionCounts, CountedConnection};
 use crate::listeners::frames::FrameReader;
+use crate::listeners::waiting::WaitingRoom;
 use crate::listeners::zookeeper;
 use crate::memory::{COUNTED_MIN, Charge, Memory};
 use crate::security::pending_logins::PendingLogin;
@@ -51,7 +52,7 @@ const LAST_REQUESTS_MAX: Duration = Duration::from_secs(30);
 pub struct KafkaListener {
     name: Arc<str>,
     protocol: SecurityProtocol,
-    socket: TcpListener,
+    room: WaitingRoom,
 }
 
 /// The limits on connections, request size and memory that a group of listeners shares.
@@ -112,13 +113,13 @@ impl KafkaListener {
         Ok(Self {
             name: listener.name.as_str().into(),
             protocol: listener.security_protocol,
-            socket,
+            room: WaitingRoom::new(socket),
         })
     }
 
     /// Returns the bound address. If the configured port is 0, the system has chosen one.
     pub fn address(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
+        self.room.socket.local_addr()
     }
 
     /// Returns the listener's name.
@@ -131,10 +132,17 @@ impl KafkaListener {
         self.protocol.has_tls()
     }
 
+    /// Tells `ottla status` why the node does not serve yet, until the future is dropped. `answer`
+    /// learns whether the listener is one without a login.
+    pub(crate) async fn answer_probes(&mut self, answer: impl Fn(bool) -> Option<String>) {
+        let is_open = self.protocol == SecurityProtocol::Plaintext;
+        self.room.answer_probes(|| answer(is_open)).await;
+    }
+
     /// Accepts and serves client connections until the stop signal `stops.listener` fires. Accepted
     /// connections stay open until the separate signal `stops.connections` fires.
     pub async fn serve(
-        self,
+        mut self,
         service: Arc<dyn Service>,
         limits: Limits,
         dispatcher: Dispatcher,
@@ -144,7 +152,7 @@ impl KafkaListener {
             let (permit, accepted) = tokio::select! {
                 biased;
                 () = stopped(&mut stops.listener) => return,
-                accepted = async { (limits.permit().await, self.socket.accept().await) } => accepted,
+                accepted = async { (limits.permit().await, self.room.accept().await) } => accepted,
             };
             let (stream, address) = match accepted {
                 Ok(accepted) => accepted,
@@ -610,7 +618,7 @@ impl Limits {
     /// Returns limits for another group of listeners, whose connections and connection rates are
     /// counted separately. All other limits stay shared with `self`.
     #[must_use]
-    pub fn apart(&self, config: &BrokerConfig) -> Self {
+    pub(crate) fn apart(&self, config: &BrokerConfig) -> Self {
         let per_ip = PerIp::new(
             self.per_ip
                 .limits
@@ -656,13 +664,13 @@ impl Limits {
     }
 
     /// Returns `connections.max.idle.ms`, or `None` if idle connections stay open.
-    pub fn idle_max(&self) -> Option<Duration> {
+    pub(crate) fn idle_max(&self) -> Option<Duration> {
         self.idle_max
     }
 
     /// Waits until the broker is below its connection limit, and returns the permit for one more
     /// connection.
-    pub async fn permit(&self) -> OwnedSemaphorePermit {
+    pub(crate) async fn permit(&self) -> OwnedSemaphorePermit {
         if self.connections.available_permits() == 0 {
             crate::logging::warn_once(
                 "new connections wait: there are as many as max.connections or the limit of open files (ulimit -n) allows",

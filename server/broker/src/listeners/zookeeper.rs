@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::kafka::KafkaListener;
-pub use crate::security::listeners::ZOOKEEPER as LISTENER;
+pub(crate) use crate::security::listeners::ZOOKEEPER as LISTENER;
 
 /// How long a client may take for its first four bytes.
 const FIRST_BYTES: Duration = Duration::from_secs(10);

@@ -6,24 +6,31 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use ottla_base::json::quoted;
+use futures_util::future::join_all;
+use ottla_client::balancer::{Report, State};
+use ottla_client::health::{NO_QUORUM, Waiting};
 use ottla_client::{LinkEvent, Session, SessionConfig, Target};
 use ottla_log::meta_properties::META_PROPERTIES;
+use ottla_node::config::BrokerConfig;
 use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
-use ottla_node::config::{BrokerConfig, parse_properties};
 use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_node::quorum::{
     FirstVoters, FormatOptions, bootstrap_servers, log_dirs, other_controllers,
 };
 use ottla_node::security::Keys;
 use ottla_protocol::Str;
+use ottla_text::properties::parse_properties;
+use serde_json::json;
 
 use super::format;
 use crate::driver::Clock;
+use crate::driver::Driver;
+use crate::listeners::kafka::KafkaListener;
 use crate::node::znodes::Session as Znodes;
 use crate::security::listeners;
+use crate::store::FileStore;
 use ottla_link::links::Links;
-use ottla_link::text;
+use ottla_process::text;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The interval between warnings that no server answers.
@@ -149,7 +156,7 @@ fn check_identity(
         .data("/cluster/id")?
         .ok_or(std::io::ErrorKind::WouldBlock)?;
     if let Some(id) = stored(config, &["cluster.id"])
-        && !String::from_utf8_lossy(&cluster).contains(&quoted(&id))
+        && !String::from_utf8_lossy(&cluster).contains(&json!(id).to_string())
     {
         return Ok(IdentityCheck::Refused(format!(
             "{}/{META_PROPERTIES}: cluster.id={id} is not the cluster at zookeeper.connect. Give that ZooKeeper \
@@ -311,7 +318,7 @@ const DECIDED_BY_CONTROLLERS: [(&str, &str); 3] = [
 
 /// Logs a periodic warning that the broker is still waiting for its controllers. Runs until the
 /// future is dropped.
-pub async fn tell_of_waiting(config: &BrokerConfig) {
+pub(crate) async fn tell_of_waiting(config: &BrokerConfig) {
     let keys = [
         "zookeeper.connect",
         "controller.quorum.voters",
@@ -336,9 +343,45 @@ pub async fn tell_of_waiting(config: &BrokerConfig) {
     }
 }
 
+/// Answers `ottla status` on the broker's `listeners` while the node has no quorum. Runs until the
+/// future is dropped.
+pub(crate) async fn tell_status_of_waiting(
+    driver: &Driver<FileStore>,
+    listeners: &mut [KafkaListener],
+) {
+    let started = Instant::now();
+    let answer = |is_open: bool| {
+        let mut report = driver.status_without_quorum()?;
+        // No login or ACL can be checked yet, and so strangers learn no names.
+        let authorizer = driver.config().settings.text("authorizer.class.name");
+        if !is_open || authorizer.is_some_and(|name| !name.is_empty()) {
+            let sentence = "There is no quorum: this node reaches no active controller. Start more than half of the voters; its log names them.";
+            let reasons = vec![(NO_QUORUM.into(), sentence.into())];
+            report = Report {
+                state: State::Blocked,
+                reasons,
+                ..Report::default()
+            }
+            .to_string();
+        }
+        let waited_ms = u64::try_from(started.elapsed().as_millis()).ok()?;
+        Some(Waiting { waited_ms, report }.to_string())
+    };
+
+    // A healthy start is over by then.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    join_all(
+        listeners
+            .iter_mut()
+            .map(|listener| listener.answer_probes(answer)),
+    )
+    .await;
+    std::future::pending::<()>().await;
+}
+
 /// Warns about settings in a ZooKeeper-era broker's configuration file that have no effect, because
 /// the controller or the cluster-wide configuration decides them.
-pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
+pub(crate) fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     let is_of_old = config
         .controller_listener_names
         .iter()

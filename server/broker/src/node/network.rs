@@ -44,7 +44,7 @@ struct OpenListener {
 impl Network {
     /// Creates the manager of a node's listeners, with separate connection limits for broker and
     /// controller listeners. No listener is open yet.
-    pub fn new(
+    pub(crate) fn new(
         driver: Arc<Driver<FileStore>>,
         dispatcher: Dispatcher,
         broker_limits: Limits,
@@ -64,7 +64,7 @@ impl Network {
     /// Starts accepting connections on the broker's listeners. `bound` holds the sockets already
     /// bound from the static configuration. If the dynamic configuration changes or removes a
     /// listener, its old socket is closed unused.
-    pub async fn start(&mut self, bound: Vec<KafkaListener>) {
+    pub(crate) async fn start(&mut self, bound: Vec<KafkaListener>) {
         self.refresh_settings().await;
         let config = Arc::clone(self.driver.config());
         let mut outdated = Vec::new();
@@ -88,13 +88,13 @@ impl Network {
     }
 
     /// Returns the address of each open listener, as `NAME://host:port`.
-    pub fn addresses(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = String> {
         self.open.iter().filter_map(|open| open.address.clone())
     }
 
     /// Keeps the broker's listeners and connection limits in step with its dynamic configuration.
     /// Once `stop` is true, closes the listeners and their connections.
-    pub async fn follow(mut self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn follow(mut self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             () = self.apply_changes() => {}
             _ = stop.wait_for(|stop| *stop) => {}

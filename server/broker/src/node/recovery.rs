@@ -21,6 +21,8 @@ use crate::store::{Durable as _, FileStore};
 /// The command-line options of `ottla recover`.
 #[derive(Debug, Default)]
 pub struct Options {
+    /// The command as the user has typed it, without `--execute`.
+    pub command: String,
     pub executes: bool,
     pub lost: Option<Vec<i32>>,
     pub voters: Option<String>,
@@ -40,6 +42,8 @@ struct Recovery<'a> {
     markers: Vec<String>,
     /// How to format the node, if it has no metadata.
     format: Option<FormatOptions>,
+    /// The voters that the only possible recovery would give up, if the user has not named any.
+    unnamed: Vec<i32>,
 }
 
 /// Runs `ottla recover`, and passes its output to `say` line by line.
@@ -80,10 +84,23 @@ pub fn run(
         inventory: None,
         markers: Vec::new(),
         format: None,
+        unnamed: Vec::new(),
     };
     let mut plan = recovery.plan()?;
     recovery.print("Found", &plan.findings);
-    if plan.actions.is_empty() {
+    if !recovery.unnamed.is_empty() {
+        let voters = Vec::from_iter(recovery.unnamed.iter().map(i32::to_string)).join(",");
+        let command = &options.command;
+        let advice = format!(
+            "Nothing was changed. If most voters are intact, just start them. To give up those that are gone for good, name them, on one survivor only:\n  \
+             {command} --lost {voters}\nTo keep all voters and recover the rest of this node:\n  {command} --keep-voters"
+        );
+        if options.executes {
+            return Err(advice);
+        }
+        say(&advice);
+        return Ok(());
+    } else if plan.actions.is_empty() {
         say("There is nothing to recover.");
         return Ok(());
     }
@@ -164,8 +181,11 @@ impl Recovery<'_> {
 
         let mut plan = if options.keeps_voters || changes_voters && options.lost.is_none() {
             self.plan_all_voters(store, &survey)?
+        } else if options.lost.is_none() && !survey.other_voters().is_empty() {
+            self.unnamed = survey.other_voters();
+            return survey.describe_survivor();
         } else {
-            self.plan_sole_voter(store, &survey, marker)?
+            self.plan_survivors(store, &survey, marker)?
         };
         if !self.config.process_roles.broker && survey.image().topic(METADATA_TOPIC).is_some() {
             plan.findings.push("Only brokers use the remote store. To take it, run this command with --keep-voters on a broker.".into());
@@ -236,27 +256,22 @@ impl Recovery<'_> {
         Ok(plan)
     }
 
-    /// Plans a recovery that makes this node the quorum's only voter, if that is needed, as when
-    /// other voters are lost. `marker` is the key of the object that records who owns the remote
-    /// store.
-    fn plan_sole_voter(
+    /// Plans a recovery by a new snapshot of the metadata, if that is needed, as when voters are
+    /// lost. `marker` is the key of the object that records who owns the remote store.
+    fn plan_survivors(
         &mut self,
         store: &mut FileStore,
         survey: &Survey<'_>,
         marker: Option<String>,
     ) -> Result<Plan, String> {
-        let lost = self
-            .options
-            .lost
-            .clone()
-            .unwrap_or_else(|| survey.other_voters());
+        let lost = self.options.lost.clone().unwrap_or_default();
         let is_needed = !lost.is_empty()
             || !self.markers.is_empty()
             || files::path(self.config, files::UNFINISHED).exists();
         let now = Clock::start().now();
 
         let Some((remote, marker)) = self.remote.as_ref().zip(marker) else {
-            let plan = survey.vote_alone(store, now, &mut self.rng, &lost, None)?;
+            let plan = survey.drop_voters(store, now, &mut self.rng, &lost, None)?;
             return Ok(if is_needed || plan.has_found_more {
                 plan
             } else {
@@ -290,7 +305,7 @@ impl Recovery<'_> {
             .is_owned(&marker, survey.image(), None)
             .map_err(store_failure_message)?;
 
-        let mut plan = survey.vote_alone(store, now, &mut self.rng, &lost, Some(&bucket))?;
+        let mut plan = survey.drop_voters(store, now, &mut self.rng, &lost, Some(&bucket))?;
         if is_needed || plan.has_found_more {
             self.markers.clear();
             if takes_all {

@@ -128,7 +128,7 @@ impl Session {
     }
 
     /// Writes empty data to an existing znode, and returns its new version.
-    pub fn touch(&mut self, path: &str) -> io::Result<i32> {
+    pub(crate) fn touch(&mut self, path: &str) -> io::Result<i32> {
         self.set(path, b"")
     }
 

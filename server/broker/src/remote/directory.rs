@@ -143,8 +143,8 @@ impl Objects for Directory {
 
     fn put_if(&self, key: &str, content: Bytes, tag: Option<&str>) -> Result<bool, StoreFailure> {
         let path = self.path(key);
-        let unique = ottla_link::process::seed()
-            .map_err(|error| StoreFailure::Unavailable(error.to_string()))?;
+        let unique =
+            ottla_process::seed().map_err(|error| StoreFailure::Unavailable(error.to_string()))?;
         let temporary = self.path(&format!("{key}.{unique:x}.tmp"));
         let replace = || -> io::Result<bool> {
             let mut file = self.create(&temporary)?;

@@ -22,7 +22,7 @@ pub(super) struct Marker {
     pub store: Uuid,
     pub token: Uuid,
     /// The time after which the owner replaces the token.
-    pub period: Duration,
+    pub(crate) period: Duration,
     /// The store's version of the object, for a conditional write. `None` before the first write.
     pub tag: Option<String>,
 }

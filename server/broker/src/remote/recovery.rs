@@ -25,11 +25,11 @@ const MANIFESTS_PER_LINE: usize = 5_000;
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     /// The keys of the clusters' markers.
-    pub markers: Vec<String>,
+    pub(crate) markers: Vec<String>,
     /// In the order of their uploads.
     pub segments: Vec<RemoteSegment>,
     /// The manifests that describe no readable segment.
-    pub unreadable: Vec<String>,
+    pub(crate) unreadable: Vec<String>,
 }
 
 /// Tells whether this cluster may have used the node's tiered storage, judging by the marker object

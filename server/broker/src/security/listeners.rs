@@ -15,9 +15,9 @@ use ottla_link::link::Dialer;
 use ottla_link::tls::{Acceptor, CLIENT_AUTH, Connector};
 
 /// The name of `ottla.https.listeners` among the listeners. Kafka's names are in upper case.
-pub const HTTPS: &str = "https";
+pub(crate) const HTTPS: &str = "https";
 /// The name of ZooKeeper's port among the listeners.
-pub const ZOOKEEPER: &str = "ZOOKEEPER";
+pub(crate) const ZOOKEEPER: &str = "ZOOKEEPER";
 /// The longest frame before a login, unless `sasl.server.max.receive.size` is set. Kafka's default
 /// of 512 KiB is for Kerberos.
 const LOGIN_BYTES_MAX: i64 = 32 << 10;
@@ -30,7 +30,7 @@ static PLAIN_USERS: OnceLock<Vec<(String, String)>> = OnceLock::new();
 #[derive(Debug, Default)]
 pub struct ListenerSecurity {
     pub tls: Option<Acceptor>,
-    pub realm: Option<Arc<Realm>>,
+    pub(crate) realm: Option<Arc<Realm>>,
 }
 
 impl ListenerSecurity {
@@ -40,7 +40,7 @@ impl ListenerSecurity {
     }
 
     /// Tells whether every client has to authenticate, by SASL or by a certificate.
-    pub fn asks_for_login(&self) -> bool {
+    pub(crate) fn asks_for_login(&self) -> bool {
         self.realm.is_some() || self.needs_certificate()
     }
 }
@@ -54,10 +54,10 @@ pub struct SecuritySettings {
     pub front: String,
     is_locked: bool,
     /// The TLS settings for tunnels to the `front` listener of other brokers.
-    pub tunnel: Option<Connector>,
+    pub(crate) tunnel: Option<Connector>,
     pub to_brokers: Dialer,
-    pub to_controllers: Dialer,
-    pub login_bytes_max: usize,
+    pub(crate) to_controllers: Dialer,
+    pub(crate) login_bytes_max: usize,
     /// The key sets for OAUTHBEARER, by their JWKS URL.
     pub(super) key_sets: BTreeMap<String, Arc<KeySet>>,
 }
@@ -124,7 +124,7 @@ impl SecuritySettings {
 
     /// Returns the security settings with which HTTP and ZooKeeper clients must log in, or `None`
     /// if no login is required. The settings are borrowed from one of the Kafka listeners.
-    pub fn locked_front(&self) -> Option<&ListenerSecurity> {
+    pub(crate) fn locked_front(&self) -> Option<&ListenerSecurity> {
         self.is_locked.then(|| self.of(&self.front))
     }
 
@@ -213,7 +213,7 @@ pub fn to_brokers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> 
 
 /// Builds the TLS and SASL client settings with which this node connects to controllers, on the
 /// first listener in `controller.listener.names`.
-pub fn to_controllers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
+pub(crate) fn to_controllers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
     let listener = config
         .controller_listener_names
         .first()

@@ -1,7 +1,7 @@
 //! A node's TLS and SASL: read at the start, and again whenever a setting or a file changes.
 
 pub mod listeners;
-pub mod pending_logins;
+pub(crate) mod pending_logins;
 pub(crate) mod visitors;
 pub(crate) mod warning;
 
@@ -10,11 +10,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Once, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-pub(crate) use ottla_link::process::{nonce, now_ms};
-pub use ottla_link::{credentials, identity_provider};
+pub use ottla_link::credentials;
+pub(crate) use ottla_link::identity_provider;
 use ottla_node::config::{BrokerConfig, Listener};
 use ottla_node::metadata::Published;
 use ottla_node::security::{Keys, User};
+pub(crate) use ottla_process::{nonce, now_ms};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
@@ -37,7 +38,7 @@ pub struct Security {
     /// The settings and files that `settings` were read from.
     sources: Mutex<ConfigFingerprint>,
     published: RwLock<Arc<Published>>,
-    pub strangers: PendingLogins,
+    pub(crate) strangers: PendingLogins,
     /// A single permit, so that passwords outside of SASL are hashed one at a time.
     hashing: Arc<Semaphore>,
 }

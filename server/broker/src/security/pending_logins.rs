@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// the most of them loses its oldest. A flood therefore cannot keep out a client that logs in
 /// promptly.
 #[derive(Debug, Default)]
-pub struct PendingLogins(Arc<Mutex<Table>>);
+pub(crate) struct PendingLogins(Arc<Mutex<Table>>);
 
 /// The connections that have yet to log in, by client address and order of arrival.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ pub struct PendingLogin {
 impl PendingLogins {
     /// Registers a connection from `host` that has yet to log in. If `PENDING_LOGINS_MAX` are
     /// already pending, one of them is evicted.
-    pub fn admit(&self, host: IpAddr) -> PendingLogin {
+    pub(crate) fn admit(&self, host: IpAddr) -> PendingLogin {
         let mut table = lock(&self.0);
         if table.count >= PENDING_LOGINS_MAX {
             table.evict_one();
@@ -96,12 +96,12 @@ impl Table {
 impl PendingLogin {
     /// Waits until this unauthenticated connection must be closed, because its login has timed out
     /// or a newer connection has taken its slot.
-    pub async fn dismissed(&self) {
+    pub(crate) async fn dismissed(&self) {
         let _ = timeout_at(self.until, self.displaced.notified()).await;
     }
 
     /// Removes this connection from the table of connections that have yet to log in.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         lock(&self.table).remove(self.host, self.number);
     }
 }

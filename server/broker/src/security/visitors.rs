@@ -179,7 +179,7 @@ impl Security {
 impl AdmittedClient {
     /// Runs the authorisation check `question` for this client's principal and host against the
     /// current ACLs, and returns its result.
-    pub fn ask<T>(&self, question: impl FnOnce(Access<'_>) -> T) -> T {
+    pub(crate) fn ask<T>(&self, question: impl FnOnce(Access<'_>) -> T) -> T {
         let anonymous = RequestContext::anonymous("", format!("/{}", self.host));
         let context = RequestContext {
             principal: self.user.principal.clone(),
@@ -193,20 +193,20 @@ impl AdmittedClient {
     }
 
     /// Tells whether the client has all permissions, whatever the ACLs say.
-    pub fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         self.ask(|access| access.is_unlimited())
     }
 
     /// Tells whether the client has Describe permission on the cluster. That lets it see all topics
     /// and groups, as it could through DescribeLogDirs and ListGroups.
-    pub fn may_watch(&self) -> bool {
+    pub(crate) fn may_watch(&self) -> bool {
         self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
     }
 
     /// Waits until the client loses access: either the caller's check `holds` returns false, or the
     /// login ends. A login ends when its token expires, or when reauthentication after
     /// `connections.max.reauth.ms` fails.
-    pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
+    pub(crate) async fn lapsed(mut self, holds: fn(&Self) -> bool) {
         while holds(&self) {
             let due = self.next_credential_check().or(self.user.expires);
             let left_ms = due.map_or(i64::MAX, |due| due.saturating_sub(now_ms()));
@@ -257,20 +257,20 @@ impl AdmittedClient {
     /// Tells whether this node may relay the client's connections to other brokers. Relaying hides
     /// the client's IP address, and so would bypass host-based ACLs. It is allowed only if no ACL
     /// names a host, or the client has all permissions.
-    pub fn may_tunnel(&self) -> bool {
+    pub(crate) fn may_tunnel(&self) -> bool {
         self.ask(|access| {
             access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD)
         })
     }
 
     /// Tells whether the node requires HTTP and ZooKeeper clients to log in.
-    pub fn is_required(&self) -> bool {
+    pub(crate) fn is_required(&self) -> bool {
         self.security.settings().locked_front().is_some()
     }
 
     /// Tells whether this node may relay the HTTP client's Kafka connections to other brokers.
     /// Relaying is unavailable if the brokers' listener requires a client certificate.
-    pub fn has_tunnels(&self) -> bool {
+    pub(crate) fn has_tunnels(&self) -> bool {
         let settings = self.security.settings();
         self.may_tunnel() && !settings.of(&settings.front).needs_certificate()
     }
@@ -278,7 +278,7 @@ impl AdmittedClient {
     /// Returns the address and dialer for relaying this client's Kafka connection to the broker
     /// `node`, with the client's credentials. Returns `None` if brokers require a client
     /// certificate, or the address is unknown.
-    pub fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
+    pub(crate) fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
         let settings = self.security.settings();
         let published = self.security.published();
         if !self.has_tunnels() {

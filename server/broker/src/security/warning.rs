@@ -8,7 +8,7 @@ use super::listeners::SecuritySettings;
 
 /// A port that the node listens on, with its name and whether it uses TLS. It is used to warn about
 /// unprotected ports.
-pub struct Port {
+pub(crate) struct Port {
     /// A listener's name, or the key that has opened the port.
     pub name: String,
     pub address: SocketAddr,
@@ -17,7 +17,11 @@ pub struct Port {
 
 /// Builds a warning about the ports that other machines can reach without encryption or
 /// authentication, with the settings that would secure them. Returns `None` if no port is exposed.
-pub fn of(config: &BrokerConfig, settings: &SecuritySettings, ports: &[Port]) -> Option<String> {
+pub(crate) fn of(
+    config: &BrokerConfig,
+    settings: &SecuritySettings,
+    ports: &[Port],
+) -> Option<String> {
     let mut faults = Vec::new();
     let mut lines = Vec::new();
     for Port {

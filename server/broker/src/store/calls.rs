@@ -18,7 +18,7 @@ pub struct Calls {
 #[derive(Debug)]
 pub(crate) struct WatchdogHandle {
     pub thread: Thread,
-    pub is_parked: AtomicBool,
+    pub(crate) is_parked: AtomicBool,
 }
 
 /// The numbers of file operations begun and finished on one disk, which the watchdog reads to

@@ -321,7 +321,7 @@ impl FileDescriptor {
     }
 
     /// Takes the lock that must be held while waiting for this file's data to reach the disk. The
-    /// kernel reports a write error only once. Without the lock, the writeback thread could consume
+    /// kernel reports a write error only once. Without the lock, another thread could consume
     /// the error, and a concurrent sync would wrongly succeed.
     pub(super) fn lock_for_flush(&self) -> MutexGuard<'_, ()> {
         self.inode

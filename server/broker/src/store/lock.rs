@@ -70,7 +70,9 @@ impl DirectoryLocks {
 
     /// Locks each usable log directory against other processes. Unusable directories are skipped,
     /// because the node detects those itself and may be able to run without them.
-    pub fn take_usable<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+    pub(crate) fn take_usable<'a>(
+        directories: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {
             files.extend(lock(directory)?);
@@ -100,7 +102,7 @@ impl DirectoryLocks {
 
 /// Replaces `metadata.log.dir` with an entry of `log.dirs`, if the two paths lead to the same
 /// directory.
-pub fn unify_metadata_dir(config: &mut BrokerConfig) {
+pub(crate) fn unify_metadata_dir(config: &mut BrokerConfig) {
     if let Some(alias) = config
         .log_dirs
         .iter()

@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-pub use calls::Calls;
+pub(crate) use calls::Calls;
 pub(crate) use calls::WatchdogHandle;
 use error::store_error;
 pub use file::File;
@@ -45,7 +45,7 @@ use writeback::Writeback;
 use crate::system;
 
 /// The most descriptors that a store keeps open, unless the process's limit calls for fewer.
-pub const OPEN_FILES_MAX: usize = 4_096;
+pub(crate) const OPEN_FILES_MAX: usize = 4_096;
 
 /// The most descriptors that a tool's store keeps open. Tools read one file after another.
 const OPEN_FILES_MAX_OF_TOOLS: usize = 16;

@@ -81,14 +81,14 @@ impl Slice {
     }
 
     /// Moves the slice's start forward by `bytes`, after that many bytes have been sent.
-    pub fn advance(&mut self, bytes: u64) {
+    pub(crate) fn advance(&mut self, bytes: u64) {
         self.range.start = self.range.end.min(self.range.start.saturating_add(bytes));
         self.cached = None;
     }
 
     /// Estimates whether this file slice can be read without waiting for the disk, by whether its
     /// first byte is in the page cache. Returns `true` if that is unknown.
-    pub fn is_resident(&self) -> bool {
+    pub(crate) fn is_resident(&self) -> bool {
         // An error shows again where the slice is read.
         self.is_empty()
             || self.cached.is_some()
@@ -98,7 +98,7 @@ impl Slice {
     }
 
     /// Loads the slice into the page cache. Call it on a thread that may block on a disk.
-    pub fn warm(&self) -> io::Result<()> {
+    pub(crate) fn warm(&self) -> io::Result<()> {
         let mut scratch = [0; 64 * 1024];
         let mut at = self.range.start;
         while at < self.range.end {
@@ -130,7 +130,7 @@ impl Slice {
 
     /// Reads the first `into.len()` bytes of this file range into `into`. The buffer must not be
     /// longer than the range.
-    pub fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
+    pub(crate) fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
         let _reading = self.readers.read_lock();
         if !into.is_empty() && self.open()?.read_at(self.range.start, into)? < into.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -34,7 +34,7 @@ const JOBS_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Writeback {
     jobs: OnceLock<SyncSender<Job>>,
-    /// The first failed write that the thread has seen. Linux reports it only once, so all later
+    /// The first failed write that any thread has seen. Linux reports it only once, so all later
     /// syncs on this disk fail with it.
     failure: Arc<OnceLock<String>>,
 }
@@ -69,10 +69,12 @@ impl Writeback {
         }
     }
 
-    /// Syncs a file's data, and also fails if the writeback thread has seen a failed write.
+    /// Syncs a file's data, and also fails if another thread has seen a failed write.
     pub(super) fn sync(&self, open: &FileDescriptor) -> io::Result<()> {
-        open.file().sync_data()?;
         let _awaiting = open.lock_for_flush();
+        open.file()
+            .sync_data()
+            .inspect_err(|error| note_failure(&self.failure, error))?;
         self.check()
     }
 
@@ -155,8 +157,7 @@ impl Backlog {
         {
             let _awaiting = open.lock_for_flush();
             if let Err(error) = system::await_writing(open.file().as_fd(), step) {
-                failure
-                    .get_or_init(|| format!("an earlier write to this disk has failed: {error}"));
+                note_failure(failure, &error);
             }
         }
 
@@ -179,6 +180,10 @@ impl Backlog {
             return Some((open, bytes.start..end));
         }
     }
+}
+
+fn note_failure(failure: &OnceLock<String>, error: &io::Error) {
+    failure.get_or_init(|| format!("an earlier write to this disk has failed: {error}"));
 }
 
 /// Returns whether the file's file system has at least `ROOM_BYTES_MIN` available.

@@ -15,7 +15,7 @@ use rustix::net::{SendAncillaryBuffer, SendFlags};
 
 /// Writes buffers to a socket in one call, and returns the number of bytes written. `has_more` sets
 /// `MSG_MORE`, so that a header can share a packet with the data that follows.
-pub fn send_pieces(
+pub(crate) fn send_pieces(
     socket: BorrowedFd<'_>,
     pieces: &[IoSlice<'_>],
     has_more: bool,
@@ -35,7 +35,7 @@ pub fn send_pieces(
 }
 
 /// Sends up to `count` bytes of a file without copying them; 0 at its end.
-pub fn send_file(
+pub(crate) fn send_file(
     socket: BorrowedFd<'_>,
     file: BorrowedFd<'_>,
     mut position: u64,
@@ -50,7 +50,7 @@ pub fn send_file(
 }
 
 /// Tells whether a byte is in the page cache. Returns `true` if the file system cannot tell.
-pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
+pub(crate) fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     let read = rustix::io::preadv2(
         file,
         &mut [IoSliceMut::new(&mut [0])],
@@ -117,13 +117,13 @@ pub(crate) fn await_writing(file: BorrowedFd<'_>, part: Range<u64>) -> io::Resul
 
 /// Turns off TCP packet pacing, whose timers waste CPU on a local connection, by selecting Reno
 /// congestion control. A failure is ignored.
-pub fn stop_pacing(socket: BorrowedFd<'_>) {
+pub(crate) fn stop_pacing(socket: BorrowedFd<'_>) {
     let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
 }
 
 /// Returns a function that calls `syncfs` on the file system that holds a file. Returns `None`
 /// before Linux 5.8, where `syncfs` does not report failed writes.
-pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
+pub(crate) fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     let system = rustix::system::uname();
     let mut numbers = system
         .release()
@@ -153,7 +153,7 @@ pub fn keep_few_heaps() {
 }
 
 /// Returns the memory of the machine or of this process's container, whichever is less.
-pub fn memory_bytes() -> u64 {
+pub(crate) fn memory_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     let machine = u64::from(system.mem_unit).saturating_mul(system.totalram);
     let container = fs::read_to_string("/sys/fs/cgroup/memory.max")
@@ -163,14 +163,14 @@ pub fn memory_bytes() -> u64 {
 }
 
 /// Returns the resident memory of this process, or 0 if it is unknown.
-pub fn resident_bytes() -> u64 {
+pub(crate) fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: Option<u64> = pages.split(' ').nth(1).and_then(|pages| pages.parse().ok());
     pages.unwrap_or(0) * rustix::param::page_size() as u64
 }
 
 /// Returns the number of this process's descriptors, or 0 if it is unknown.
-pub fn open_files() -> usize {
+pub(crate) fn open_files() -> usize {
     fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
 
@@ -206,7 +206,7 @@ pub fn working_directory(pid: i32) -> Option<PathBuf> {
 }
 
 /// Returns the bytes that this process has read from disks and written to them; 0 if unknown.
-pub fn disk_bytes() -> (u64, u64) {
+pub(crate) fn disk_bytes() -> (u64, u64) {
     let counters = fs::read_to_string("/proc/self/io").unwrap_or_default();
     let counter = |name| {
         counters

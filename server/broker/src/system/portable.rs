@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 const COPY_BYTES_MAX: usize = 64 << 10;
 
 /// Writes buffers to a socket with one `writev`, and returns the number of bytes written.
-pub fn send_pieces(
+pub(crate) fn send_pieces(
     socket: BorrowedFd<'_>,
     pieces: &[IoSlice<'_>],
     _has_more: bool,
@@ -24,7 +24,7 @@ pub fn send_pieces(
 
 /// Sends up to `count` bytes of a file by copying them through a buffer. Returns how many were
 /// sent: 0 at the file's end.
-pub fn send_file(
+pub(crate) fn send_file(
     socket: BorrowedFd<'_>,
     file: BorrowedFd<'_>,
     position: u64,
@@ -36,7 +36,7 @@ pub fn send_file(
 }
 
 /// Reports every byte as being in the page cache, since there is no portable way to check.
-pub fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
+pub(crate) fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
     true
 }
 
@@ -55,45 +55,45 @@ pub(crate) fn await_writing(_file: BorrowedFd<'_>, _part: Range<u64>) -> io::Res
 }
 
 /// Does nothing. The Linux version chooses a TCP congestion control that does not pace packets.
-pub fn stop_pacing(_socket: BorrowedFd<'_>) {}
+pub(crate) fn stop_pacing(_socket: BorrowedFd<'_>) {}
 
 /// Returns `None`, since there is no portable call that syncs one whole file system.
-pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
+pub(crate) fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     None
 }
 
 /// Does nothing on this platform. It stands in for the Linux function that tunes glibc's allocator
 /// to hold on to less freed memory.
-pub fn keep_few_heaps() {}
+pub(crate) fn keep_few_heaps() {}
 
 /// Returns the machine's physical memory, or `u64::MAX` if it is unknown.
 #[allow(unsafe_code)]
-pub fn memory_bytes() -> u64 {
+pub(crate) fn memory_bytes() -> u64 {
     // SAFETY: it only reads a number.
     let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
     u64::try_from(pages).map_or(u64::MAX, |pages| pages * rustix::param::page_size() as u64)
 }
 
 /// Returns this process's resident set size as `ps` reports it, or 0 if that fails.
-pub fn resident_bytes() -> u64 {
+pub(crate) fn resident_bytes() -> u64 {
     let kibibytes = output_of("ps", &format!("-o rss= -p {}", process::id()));
     kibibytes.trim().parse::<u64>().unwrap_or(0) << 10
 }
 
 /// Returns zeros for the bytes that this process has read from disks and written to them, which are
 /// measured only on Linux.
-pub fn disk_bytes() -> (u64, u64) {
+pub(crate) fn disk_bytes() -> (u64, u64) {
     (0, 0)
 }
 
 /// Returns the number of this process's descriptors, or 0 if it is unknown.
-pub fn open_files() -> usize {
+pub(crate) fn open_files() -> usize {
     fs::read_dir("/dev/fd").map_or(0, Iterator::count)
 }
 
 /// Returns the path by which this program was started (`argv[0]`), without resolving symbolic
 /// links. A bare name is looked up in `PATH`.
-pub fn called() -> &'static Path {
+pub(crate) fn called() -> &'static Path {
     static CALLED: LazyLock<PathBuf> = LazyLock::new(|| {
         let name = PathBuf::from(env::args_os().next().unwrap_or_default());
         let folders = match env::var_os("PATH") {
@@ -110,7 +110,7 @@ pub fn called() -> &'static Path {
 
 /// Returns the id and the command line of each process, as `ps` lists them. Command lines are split
 /// at whitespace, so an argument that contains a space becomes two.
-pub fn processes() -> Vec<(i32, Vec<String>)> {
+pub(crate) fn processes() -> Vec<(i32, Vec<String>)> {
     let process = |line: &str| {
         let mut words = line.split_whitespace();
         Some((
@@ -125,7 +125,7 @@ pub fn processes() -> Vec<(i32, Vec<String>)> {
 }
 
 /// Looks up a process's working directory with `lsof`.
-pub fn working_directory(pid: i32) -> Option<PathBuf> {
+pub(crate) fn working_directory(pid: i32) -> Option<PathBuf> {
     let fields = output_of("lsof", &format!("-a -p {pid} -d cwd -Fn"));
     fields
         .lines()

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use ottla_formats::Format;
+use ottla_formats::registry::{Definition, HttpRegistry, Registry as _};
 use ottla_import::schemas::{Lookup, Schemas};
-use ottla_schema::Format;
-use ottla_schema::registry::{Definition, HttpRegistry, Registry as _};
 
 use super::{Cluster, Encoder, Result, Subject};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use ottla_schema::codec::{Codec, Options};
-use ottla_schema::json::Json;
-use ottla_schema::{Format, ParsedSchema, wire};
+use ottla_formats::codec::{Codec, Options};
+use ottla_formats::json::Json;
+use ottla_formats::{Format, ParsedSchema, wire};
 use wasm_bindgen::prelude::*;
 
 /// The messages of one Protobuf file whose codecs are kept.

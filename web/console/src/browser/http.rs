@@ -1,7 +1,7 @@
 //! HTTP to the server's own routes, and through it to the parts. The browser adds the login.
 
 use js_sys::Promise;
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::slice;
 
 use futures_util::future::join_all;
-use ottla_log::record::Record;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
+use ottla_record::Record;
 
 use super::clock::{self, TimeSlicer};
 use super::kafka::{self, Destination, EARLIEST, LATEST};

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use js_sys::Promise;
+use ottla_formats::json::Json;
+use ottla_formats::wire::{self, SchemaId};
 use ottla_protocol::Bytes;
-use ottla_schema::json::Json;
-use ottla_schema::wire::{self, SchemaId};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 

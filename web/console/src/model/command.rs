@@ -3,7 +3,7 @@
 
 use std::fmt::{self, Write as _};
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 use super::server::{Part, server};
 use super::visible::is_hidden;

@@ -1,6 +1,6 @@
 //! Connectors and their tasks from Connect's REST API, with failures first.
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 use super::member::{display_text, entries, items};
 use super::settings::Config;

@@ -1,6 +1,6 @@
 //! Numbers as people read them, and JSON on several lines.
 
-use ottla_schema::json::{Json, Writer};
+use ottla_formats::json::{Json, Writer};
 
 use super::words::t;
 

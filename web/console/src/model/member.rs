@@ -1,6 +1,6 @@
 //! Access to the members of the parts' JSON, where a missing one counts as empty.
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 /// Returns the elements of a JSON array, or an empty slice for any other value.
 pub(crate) fn items(list: &Json) -> &[Json] {

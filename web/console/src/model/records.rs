@@ -11,8 +11,8 @@ pub(crate) mod scan;
 #[cfg(test)]
 mod tests;
 
-use ottla_log::record::{Header, Record};
 use ottla_protocol::Bytes;
+use ottla_record::{Header, Record};
 
 /// A Kafka record as the console's record browser lists it, with its partition and offset.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use ottla_schema::json::Json;
-use ottla_schema::topic::is_envelope_row;
+use ottla_formats::json::Json;
+use ottla_formats::topic::is_envelope_row;
 
 use super::member::{display_text, entries, items};
 use super::script::Kind;

@@ -2,7 +2,7 @@
 //!
 //! Only quotes, comments and the first word are read here; the server judges all else.
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 use super::settings::Config;
 

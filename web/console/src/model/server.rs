@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 thread_local! {
     static SERVER: RefCell<Rc<Server>> = RefCell::default();

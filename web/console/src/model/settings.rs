@@ -1,8 +1,8 @@
 //! A connector's configuration, the settings that its plugin defines, and which are secret.
 
-use ottla_auth::properties::parse_properties;
 use ottla_auth::secrets::{self, HIDDEN};
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
+use ottla_text::properties::parse_properties;
 
 use super::member::{display_text, entries, items};
 

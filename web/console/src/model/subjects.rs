@@ -1,6 +1,6 @@
 //! The registry's subjects: the difference of two schemas, and the reasons of a refusal.
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 use similar::DiffOp;
 use similar::algorithms::{Capture, myers};
 

@@ -291,7 +291,7 @@ fn csv(results: &Results) -> String {
         let texts: Vec<_> = row.cells.iter().map(display_text).collect();
         csv.row(row.cells.iter().zip(&texts).map(|(cell, text)| match cell {
             Json::Null => Cell::Null,
-            Json::Number(_) => Cell::Number(text),
+            Json::Number(_) => Cell::Exact(text),
             _ => Cell::Text(text),
         }));
     }

@@ -18,7 +18,7 @@ thread_local! {
 pub(super) fn capture_logs(output: &mut Output, work: impl FnOnce()) {
     static CATCHER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(LogCollector));
     dispatcher::with_default(&CATCHER, work);
-    let Output { stdout, stderr } = LINES.take();
+    let Output { stdout, stderr, .. } = LINES.take();
     output.stdout += &stdout;
     output.stderr += &stderr;
 }

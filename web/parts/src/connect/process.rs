@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ottla_auth::Keys;
-use ottla_auth::properties::parse_properties;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::LinkEffect;
@@ -13,6 +12,7 @@ use ottla_connect::worker::{
 };
 use ottla_connect_api::Catalogue;
 use ottla_playground::parts::{Command, Process, absolute};
+use ottla_text::properties::parse_properties;
 use ottla_tools::{Exit, ToolCx, ToolEvent};
 
 use super::log;

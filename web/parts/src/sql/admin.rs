@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
 use ottla_client::admin::{AdminLoop, Call, Coordinator, Progress};
-use ottla_client::assignor::TopicPartition;
 use ottla_client::topic_creation::CreationResult;
 use ottla_client::{Cluster, Destination, Session, SessionConfig, Topics};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -228,7 +228,10 @@ impl Admin {
         now: Instant,
         partition: &TopicPartition,
     ) -> Result<Option<Outcome>, ErrorCode> {
-        let (topic, index) = partition;
+        let TopicPartition {
+            topic,
+            partition: index,
+        } = partition;
         if self.cluster().partition_count(topic) <= *index {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
@@ -296,7 +299,7 @@ impl Admin {
         for topic in &response.topics {
             for partition in &topic.partitions {
                 self.offsets.insert(
-                    (topic.name.clone(), partition.partition_index),
+                    TopicPartition::new(topic.name.clone(), partition.partition_index),
                     partition.committed_offset,
                 );
             }
@@ -322,9 +325,14 @@ fn first_error(mut codes: impl Iterator<Item = i16>) -> Outcome {
 
 /// Builds the request that commits `offsets` for `group`.
 fn commit_request(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
-    let topics = offsets
-        .iter()
-        .map(|((name, partition), offset)| OffsetCommitRequestTopic {
+    let topics = offsets.iter().map(
+        |(
+            TopicPartition {
+                topic: name,
+                partition,
+            },
+            offset,
+        )| OffsetCommitRequestTopic {
             name: name.clone(),
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: *partition,
@@ -332,7 +340,8 @@ fn commit_request(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
                 ..Default::default()
             }],
             ..Default::default()
-        });
+        },
+    );
     OffsetCommitRequest {
         group_id: group.into(),
         topics: topics.collect(),

@@ -1,9 +1,9 @@
 //! The SQL tab: the topics, and below them each query with the offsets that it has read.
 
 use ottla_base::tree::IntoTree as _;
+use ottla_formats::json::Json;
 use ottla_playground::View;
 use ottla_playground::parts::{Board, Card, Phrase, Sight};
-use ottla_schema::json::Json;
 use ottla_sql::catalog::Source;
 use ottla_sql::printer::Cell;
 use ottla_sql::syntax::SourceKind;

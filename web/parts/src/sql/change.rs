@@ -55,6 +55,7 @@ impl Change {
                 partitions,
                 replicas,
                 configs,
+                ..
             } = effect
             else {
                 continue;

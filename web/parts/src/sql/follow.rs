@@ -221,7 +221,7 @@ impl Push {
             .map(|input| input.0.clone())
             .collect();
         let read = scan.ends.iter().map(|(partition, end)| {
-            let start = if from_start.iter().any(|topic| partition.0 == **topic) {
+            let start = if from_start.iter().any(|topic| partition.topic == **topic) {
                 0
             } else {
                 *end
@@ -269,7 +269,10 @@ impl Push {
             if let Some(read) = self
                 .answer
                 .read
-                .get_mut(&(record.topic.clone(), record.partition))
+                .get_mut(&ottla_base::ids::TopicPartition::new(
+                    record.topic.clone(),
+                    record.partition,
+                ))
             {
                 read.end = read.end.max(record.offset + 1);
             }

@@ -106,14 +106,14 @@ impl HeldEvents {
                 let is_complete = topics.iter().all(|topic| {
                     let count = cx.admin.cluster().partition_count(topic);
                     count > 0
-                        && (0..count).all(|index| offsets.contains_key(&(topic.into(), index)))
+                        && (0..count)
+                            .all(|index| offsets.contains_key(&TopicPartition::new(topic, index)))
                 });
                 is_complete && self.set_ends(cx, offsets)
             }
-            Some(OffsetLookup::Committed(_)) => self.gate.set_progress(&mut |partition| {
-                let key = (partition.topic.clone(), partition.partition);
-                offsets.get(&key).copied()
-            }),
+            Some(OffsetLookup::Committed(_)) => self
+                .gate
+                .set_progress(&mut |partition| offsets.get(partition).copied()),
             Some(OffsetLookup::Positions) => self.set_positions(cx),
             None => false,
         }
@@ -128,17 +128,14 @@ impl HeldEvents {
                 cx.consumer
                     .add_partition(cx.now.monotonic, partition.clone(), 0);
             }
-            let (topic, index) = partition;
-            spans.insert(TopicPartition::new(topic, index), 0..end);
+            spans.insert(partition, 0..end);
         }
         self.gate.set_spans(spans) || (is_table && self.set_positions(cx))
     }
 
     fn set_positions(&mut self, cx: &Context) -> bool {
-        self.gate.set_progress(&mut |partition| {
-            let key = (partition.topic.clone(), partition.partition);
-            cx.consumer.position(&key)
-        })
+        self.gate
+            .set_progress(&mut |partition| cx.consumer.position(partition))
     }
 
     fn request_offsets(&self, cx: &mut Context) {
@@ -147,7 +144,8 @@ impl HeldEvents {
                 cx.admin.session().refresh_soon(cx.now.monotonic);
                 for topic in &topics {
                     for index in 0..cx.admin.cluster().partition_count(topic) {
-                        cx.admin.push(AdminRequest::ListEnd((topic.into(), index)));
+                        cx.admin
+                            .push(AdminRequest::ListEnd(TopicPartition::new(topic, index)));
                     }
                 }
             }

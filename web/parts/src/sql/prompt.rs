@@ -175,7 +175,9 @@ impl Process for Prompt {
 
         match event {
             ToolEvent::Link(event) => self.cx.receive(event),
-            ToolEvent::Line(line) if !self.is_script => self.handle_line(tool, &line),
+            ToolEvent::Line(line) if !self.is_script => {
+                self.handle_line(tool, &String::from_utf8_lossy(&line));
+            }
             ToolEvent::Interrupt => self.interrupt(tool),
             ToolEvent::EndOfInput => {
                 self.is_script = true;

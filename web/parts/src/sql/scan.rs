@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::time::Instant;
-use ottla_client::assignor::TopicPartition;
 use ottla_client::consumer::Offset;
 use ottla_client::{Cluster, Consumer, ConsumerRecord};
 use ottla_sql::{Error, ErrorKind, Result};
@@ -40,7 +40,8 @@ impl Scan {
         let partitions = topics
             .iter()
             .flat_map(|topic| {
-                (0..cluster.partition_count(topic)).map(move |index| (topic.into(), index))
+                (0..cluster.partition_count(topic))
+                    .map(move |index| TopicPartition::new(topic, index))
             })
             .collect();
         let scan = Self {
@@ -78,7 +79,7 @@ impl Scan {
         for record in consumer.poll(usize::MAX) {
             let is_later = self
                 .ends
-                .get(&(record.topic.clone(), record.partition))
+                .get(&TopicPartition::new(record.topic.clone(), record.partition))
                 .is_some_and(|end| record.offset >= *end);
             (if is_later {
                 &mut self.later
@@ -133,7 +134,7 @@ pub(super) fn merge_by_time(records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord>
     let mut times = Offsets::new();
     let timed = records.into_iter().map(|record| {
         let time = times
-            .entry((record.topic.clone(), record.partition))
+            .entry(TopicPartition::new(record.topic.clone(), record.partition))
             .or_default();
         *time = record.timestamp.max(*time);
         (*time, record)

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::IntoTree as _;
 use ottla_client::ConsumerRecord;
-use ottla_client::assignor::TopicPartition;
 use ottla_sql::bounded::{Input, Options, Plan};
 use ottla_sql::executor::{Bounded, Found, Relation};
 use ottla_sql::printer::Cell;

@@ -191,7 +191,12 @@ impl Server {
                 .positions(task)
                 .into_iter()
                 .flatten()
-                .map(move |(topic, next)| ((topic, task.partition), next))
+                .map(move |(topic, next)| {
+                    (
+                        ottla_base::ids::TopicPartition::new(topic, task.partition),
+                        next,
+                    )
+                })
         };
         thread.tasks().into_keys().flat_map(of_task).into_map()
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::IntoTree as _;
-use ottla_client::assignor::TopicPartition;
 use ottla_playground::View;
 use ottla_playground::parts::Sight;
 use ottla_sql::bounded::{Input, Options, Plan};
@@ -156,7 +156,7 @@ impl QueryView<'_> {
 /// Tells whether the record at `offset` is within the offsets that a query has processed in that
 /// partition.
 pub(super) fn has_read(read: &ProcessedOffsets, topic: &str, partition: i32, offset: i64) -> bool {
-    read.get(&(topic.into(), partition))
+    read.get(&TopicPartition::new(topic, partition))
         .is_some_and(|range| range.contains(&offset))
 }
 

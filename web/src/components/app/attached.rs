@@ -7,7 +7,7 @@ use yew::prelude::*;
 use super::{App, Msg, Pane};
 use crate::caption::Caption;
 use crate::components::overview::Overview;
-use crate::i18n::Text;
+use crate::i18n::{Text, shared, t};
 use crate::infra::address::Tab;
 use crate::infra::document;
 use crate::playground::Event;
@@ -17,9 +17,9 @@ impl App {
     /// Returns the title of the left column: the lessons, or for a real cluster the overview.
     pub(super) fn sidebar_title(&self) -> Text {
         if self.settings.is_attached {
-            Text::Overview
+            t("개요", "Overview")
         } else {
-            Text::Lessons
+            shared::LESSONS
         }
     }
 

@@ -7,7 +7,7 @@ use crate::caption::{Caption, open_transaction, own_topics, written};
 use crate::components::board;
 use crate::components::parts::{button, element, prose, words};
 use crate::components::steps::CREATE_TOPIC;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, shared, t};
 use crate::infra::address::{OWN_LESSON, Tab};
 use crate::lessons::{self, Step};
 use crate::link::Tempo;
@@ -46,12 +46,33 @@ impl App {
             None
         };
         let caption = match event {
-            _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
-            _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
+            _ if self.is_awaited => plain(
+                t("브로커를 켜는 중", "Starting the brokers"),
+                t(
+                    "브라우저 탭 속의 Kafka 클러스터",
+                    "A Kafka cluster in a browser tab",
+                ),
+            ),
+            _ if self.is_quiet => plain(
+                t(
+                    "10초 동안 아무 일도 없었습니다",
+                    "Nothing happened for 10 s",
+                ),
+                t("시계를 멈췄습니다", "the clock has stopped"),
+            ),
             Some(Event::Notice(_)) => Caption::new(lang, view, event),
             _ if shows_streams => streams::caption(lang, view),
             _ if let Some(part) = part => board::caption(lang, part),
-            _ if is_welcome => plain(Text::Alive, Text::Dare),
+            _ if is_welcome => plain(
+                t(
+                    "이 탭에서 Kafka 브로커 세 대가 돌고 있습니다",
+                    "Three Kafka brokers are running in this tab",
+                ),
+                t(
+                    "한 대가 죽으면 레코드는 어떻게 될까요?",
+                    "What if one of them dies?",
+                ),
+            ),
             _ => Caption::about(lang, view, event, self.last_topic()),
         };
 
@@ -80,17 +101,17 @@ impl App {
             }),
             (Some(dead), ..) => Some(run(
                 "next go dare",
-                &lang.about_broker(Text::Revive, dead.id),
+                &lang.about_broker(t("다시 켜기", "Restart"), dead.id),
                 format!("docker start kafka-{}", dead.id),
             )),
             (_, None, _) => Some(run(
                 "next go",
-                lang.text(Text::StepTopic),
+                lang.text(shared::STEP_TOPIC),
                 CREATE_TOPIC.to_owned(),
             )),
             (.., Some(id)) if is_first && own_topic.is_none() => Some(run(
                 "next kill dare",
-                &lang.about_broker(Text::KillIt, id),
+                &lang.about_broker(t("죽이기", "Kill"), id),
                 format!("docker kill kafka-{id}"),
             )),
             (_, Some(topic), _) => (written(topic) == 0 && view.clients.is_empty()).then(|| {
@@ -98,13 +119,25 @@ impl App {
                     "kafka-console-producer.sh --bootstrap-server localhost:9092 --topic {}",
                     topic.name
                 );
-                run("next go", lang.text(Text::FirstRecord), command)
+                run(
+                    "next go",
+                    lang.pick("첫 레코드 쓰기", "Write the first record"),
+                    command,
+                )
             }),
         };
 
         let mut actions = match self.tempo {
-            Some(Tempo::Slow(_)) => vec![words("span", "tempo", lang.text(Text::SlowMotion))],
-            Some(Tempo::Replaying) => vec![words("span", "tempo", lang.text(Text::Replaying))],
+            Some(Tempo::Slow(_)) => vec![words(
+                "span",
+                "tempo",
+                lang.pick("슬로 모션", "slow motion"),
+            )],
+            Some(Tempo::Replaying) => vec![words(
+                "span",
+                "tempo",
+                lang.pick("기록을 재생하는 중", "replaying"),
+            )],
             None => self.transaction_buttons().unwrap_or_else(|| {
                 self.slow_motion_button(event)
                     .into_iter()
@@ -140,14 +173,17 @@ impl App {
         let Some(application) = self.view.applications.first() else {
             return button(
                 "next go",
-                self.text(Text::StartExample),
+                self.text(t("단어 세기로 새로 시작", "Start over with a word count")),
                 self.click(Msg::Setup(Setup::Streams)),
             );
         };
 
         match application.instances[..] {
             [_, .., (number, process)] => {
-                let name = self.settings.lang.fill(Text::KillInstance, &[&number]);
+                let name = self
+                    .settings
+                    .lang
+                    .fill(t("인스턴스 {0} 죽이기", "Kill instance {0}"), &[&number]);
                 button(
                     "next kill",
                     &name,
@@ -156,7 +192,7 @@ impl App {
             }
             _ => button(
                 "next go",
-                self.text(Text::AddInstance),
+                self.text(t("인스턴스 추가", "Add an instance")),
                 self.click(Msg::Run(application.command.clone())),
             ),
         }
@@ -182,8 +218,8 @@ impl App {
             )
         };
         Some(vec![
-            end("next abort", Text::AbortIt, "abort"),
-            end("next go", Text::CommitIt, "commit"),
+            end("next abort", t("abort하기", "Abort"), "abort"),
+            end("next go", t("커밋하기", "Commit transaction"), "commit"),
         ])
     }
 
@@ -201,7 +237,7 @@ impl App {
         })?;
         Some(button(
             "next slowly",
-            self.text(Text::Slowly),
+            self.text(t("다시 천천히 보기", "Replay slowly")),
             self.click(Msg::Slowly(fault.at_us)),
         ))
     }
@@ -212,21 +248,28 @@ impl App {
         let lang = self.settings.lang;
         let number = self.settings.lesson;
         let solved = if number == OWN_LESSON {
-            Text::OwnSolved
+            t("레슨을 마쳤습니다", "The lesson is done")
         } else {
-            Text::Solved
+            t("레슨 {0을} 마쳤습니다", "Lesson {0} is done")
         };
         let title = lang.fill(solved, &[&lessons::label(number)]);
         let (next, name) = match self.course.after(number) {
             Some(next) => (
                 next.number,
-                lang.fill(Text::NextLesson, &[&next.title.text(lang == Lang::Ko)]),
+                lang.fill(
+                    t("다음 레슨: {0} →", "Next: {0} →"),
+                    &[&next.title.text(lang == Lang::Ko)],
+                ),
             ),
-            None => (0, lang.fill(Text::AllLessons, &[])),
+            None => (0, lang.fill(shared::ALL_LESSONS, &[])),
         };
         let actions = vec![
-            button("next rerun", lang.text(Text::Rerun), self.click(Msg::Rerun)),
-            self.copy_button("next share", Text::CopySolution, true),
+            button(
+                "next rerun",
+                lang.pick("내 풀이 다시 보기", "Replay my solution"),
+                self.click(Msg::Rerun),
+            ),
+            self.copy_button("next share", t("풀이 링크 복사", "Copy its link"), true),
             button("next go", &name, self.click(Msg::Lesson(next))),
         ];
 
@@ -245,7 +288,7 @@ impl App {
             let mut bars: Vec<Html> = (0..lines.min(BARS_MAX))
                 .map(|at| words("i", if at < par { "" } else { "over" }, ""))
                 .collect();
-            bars.push(words("span", "", &lang.fill(Text::Par, &[&lines, &par])));
+            bars.push(words("span", "", &lang.fill(shared::PAR, &[&lines, &par])));
             met.push(element("li", "par", bars));
         }
 

@@ -5,7 +5,7 @@ use yew::prelude::*;
 use super::{App, Msg, Pane};
 use crate::components::editor::{Edit, Editor};
 use crate::components::parts::{button, words};
-use crate::i18n::Text;
+use crate::i18n::shared;
 use crate::infra::address::window;
 use crate::link::Command;
 use crate::playground::own_files::{FileChanges, FileEdit, FileRequest, is_stored};
@@ -92,7 +92,7 @@ impl App {
             parts.push(words("p", "", notice));
             parts.push(button(
                 "next",
-                lang.text(Text::Close),
+                lang.text(shared::CLOSE),
                 self.click(Msg::DismissFileNotice),
             ));
         } else {

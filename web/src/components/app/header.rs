@@ -6,7 +6,7 @@ use yew::prelude::*;
 use super::{App, Msg, Pane};
 use crate::components::parts::{button, choice, element, icon, region, sign_button, words};
 use crate::components::wire::legend;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, Text, shared, t};
 use crate::infra::address::{OWN_LESSON, Settings, Tab, Theme};
 use crate::lessons;
 use crate::setups::Setup;
@@ -14,13 +14,13 @@ use crate::setups::Setup;
 /// Returns the translation key of the tab's label.
 pub fn tab_name(tab: Tab) -> Text {
     match tab {
-        Tab::Cluster => Text::Cluster,
-        Tab::SpaceTime => Text::SpaceTime,
-        Tab::Groups => Text::Groups,
-        Tab::Streams => Text::Streams,
-        Tab::Wire => Text::Wire,
-        Tab::Connect => Text::Connect,
-        Tab::Sql => Text::Sql,
+        Tab::Cluster => shared::CLUSTER,
+        Tab::SpaceTime => shared::SPACE_TIME,
+        Tab::Groups => shared::GROUPS,
+        Tab::Streams => t("Streams", "Streams"),
+        Tab::Wire => t("Wire", "Wire"),
+        Tab::Connect => t("Connect", "Connect"),
+        Tab::Sql => t("SQL", "SQL"),
     }
 }
 
@@ -75,7 +75,7 @@ impl App {
             .collect();
 
         let own = (lesson == OWN_LESSON)
-            .then(|| option(lesson.to_string(), lang.text(Text::OwnLesson), true));
+            .then(|| option(lesson.to_string(), lang.text(shared::OWN_LESSON), true));
         options.extend(self.course.lessons().map(|entry| {
             let title = format!(
                 "{}. {}",
@@ -91,16 +91,16 @@ impl App {
             Setup::from_tag(&value).map_or(Msg::Lesson(value.parse().unwrap_or(0)), Msg::Setup)
         });
         // A new element for each lesson: one that the visitor has used ignores `selected`.
-        html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
+        html! { <select key={lesson} class="choose" aria-label={lang.text(shared::LESSONS)} {onchange}>{ for options }</select> }
     }
 
     /// Renders the "More" or "Close" button of presentation mode, which shows or hides the timeline
     /// and the tabs. It appears beside the lesson's goals.
     pub(super) fn remote(&self) -> Html {
         let (name, pane) = if self.pane == Pane::More {
-            (Text::Close, Pane::Stage)
+            (shared::CLOSE, Pane::Stage)
         } else {
-            (Text::More, Pane::More)
+            (shared::MORE, Pane::More)
         };
         element(
             "div",
@@ -128,7 +128,7 @@ impl App {
         region(
             "nav",
             "panes",
-            self.text(Text::Panes),
+            self.text(t("화면", "Panes")),
             shown.map(tab).collect(),
         )
     }
@@ -138,8 +138,8 @@ impl App {
         let panes = [
             (Pane::Steps, self.sidebar_title()),
             (Pane::Stage, tab_name(self.home_tab())),
-            (Pane::Terminal, Text::Terminal),
-            (Pane::More, Text::More),
+            (Pane::Terminal, shared::TERMINAL),
+            (Pane::More, shared::MORE),
         ];
         let pane = |(pane, name): &(Pane, Text)| {
             choice(
@@ -176,9 +176,9 @@ impl App {
         };
 
         let (theme, theme_name) = if settings.theme == Theme::Dark {
-            (Theme::Light, Text::Light)
+            (Theme::Light, t("밝게", "Light"))
         } else {
-            (Theme::Dark, Text::Dark)
+            (Theme::Dark, t("어둡게", "Dark"))
         };
         let shows_all = html! { <input type="checkbox" checked={self.room.shows_all} onclick={self.click(Msg::ShowAll)} /> };
         let details = html! { <input type="checkbox" checked={self.shows_replication_details()} onclick={self.click(Msg::ShowDetails)} /> };
@@ -187,7 +187,14 @@ impl App {
             element(
                 "label",
                 "",
-                vec![shows_all, lang.text(Text::ShowsAll).into()],
+                vec![
+                    shows_all,
+                    lang.pick(
+                        "하트비트와 내부 토픽도 보기",
+                        "Show heartbeats and internal topics",
+                    )
+                    .into(),
+                ],
             ),
             element(
                 "label",
@@ -220,26 +227,26 @@ impl App {
                     "div",
                     "links",
                     vec![
-                        html! { <a class="other-cluster" href={other}>{ lang.text(if is_attached { Text::ToPlayground } else { Text::ToServer }) }</a> },
-                        html! { <a class="console" href={self.console_address()}>{ lang.text(Text::Console) }</a> },
+                        html! { <a class="other-cluster" href={other}>{ lang.text(if is_attached { t("플레이그라운드", "Playground") } else { t("이 서버 보기", "This server") }) }</a> },
+                        html! { <a class="console" href={self.console_address()}>{ lang.pick("콘솔", "Console") }</a> },
                         editor.unwrap_or_default(),
                         element(
                             "details",
                             "menu",
                             vec![
-                                words("summary", "", lang.text(Text::Legend)),
+                                words("summary", "", lang.pick("범례", "Legend")),
                                 element("div", "", legend),
                             ],
                         ),
-                        self.copy_button("copy", Text::CopyLink, false),
+                        self.copy_button("copy", t("링크 복사", "Copy link"), false),
                     ],
                 ),
                 button(
                     "present",
                     lang.text(if is_presented {
-                        Text::PresentEnd
+                        t("발표 끝", "Exit")
                     } else {
-                        Text::Present
+                        t("발표 화면", "Present")
                     }),
                     set(Settings {
                         is_presented: !is_presented,
@@ -264,7 +271,11 @@ impl App {
         let has_copied = self.has_copied && self.settings.reruns == reruns;
         button(
             class,
-            self.text(if has_copied { Text::CopiedLink } else { name }),
+            self.text(if has_copied {
+                t("복사했습니다", "Copied")
+            } else {
+                name
+            }),
             self.click(Msg::CopyLink { reruns }),
         )
     }

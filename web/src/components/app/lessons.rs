@@ -7,7 +7,7 @@ use super::{App, Msg, Pane};
 use crate::components::figure::figure;
 use crate::components::parts::{button, choice, command, element, may_emit, prose, region, words};
 use crate::components::steps::FirstSteps;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared, t};
 use crate::infra::address::{OWN_LESSON, progress};
 use crate::lessons::{self, FIRST_STEPS, Step};
 use crate::playground::{Chapter, Entry, Lesson, LessonText, ProgressView, Typed};
@@ -44,7 +44,7 @@ impl App {
         let lang = self.settings.lang;
         let back = button(
             "back",
-            lang.text(Text::AllLessons),
+            lang.text(shared::ALL_LESSONS),
             self.click(Msg::Leaf(Leaf::List)),
         );
         let first_steps = html! { <FirstSteps {lang} on_type={self.calls.on_type.clone()} /> };
@@ -92,12 +92,12 @@ impl App {
         let count = words(
             "span",
             "",
-            &lang.fill(Text::SoMany, &[&solved, &numbers().count()]),
+            &lang.fill(shared::SO_MANY, &[&solved, &numbers().count()]),
         );
         let mut rows = vec![element(
             "h2",
             "",
-            vec![lang.text(Text::Lessons).into(), count],
+            vec![lang.text(shared::LESSONS).into(), count],
         )];
 
         let lesson_button = |entry: &Entry| {
@@ -109,7 +109,7 @@ impl App {
                 words("span", "", entry.title.text(is_korean)),
             ];
             if is_done {
-                parts.push(words("span", "unseen", lang.text(Text::Done)));
+                parts.push(words("span", "unseen", lang.text(shared::DONE)));
             }
 
             if is_next {
@@ -117,9 +117,9 @@ impl App {
                     "em",
                     "",
                     lang.text(if solved == 0 {
-                        Text::StartHere
+                        t("여기부터", "start")
                     } else {
-                        Text::Next
+                        t("다음", "next")
                     }),
                 ));
             }
@@ -159,7 +159,7 @@ impl App {
         if open == OWN_LESSON {
             rows.push(button(
                 "",
-                lang.text(Text::OwnLesson),
+                lang.text(shared::OWN_LESSON),
                 self.click(Msg::Leaf(Leaf::Lesson)),
             ));
         }
@@ -191,7 +191,7 @@ impl App {
             "div",
             "other",
             vec![
-                words("h3", "", self.text(Text::Setups)),
+                words("h3", "", self.text(t("시나리오", "Scenarios"))),
                 element("div", "setups", setups.collect()),
                 element(
                     "div",
@@ -199,11 +199,18 @@ impl App {
                     vec![
                         button(
                             "first-steps",
-                            self.text(Text::Steps),
+                            self.text(shared::STEPS),
                             self.click(Msg::Leaf(Leaf::FirstSteps)),
                         ),
-                        element("label", "", vec![self.text(Text::OpenLesson).into(), file]),
-                        html! { <a download="ottla.json" href={saved}>{ self.text(Text::SaveProgress) }</a> },
+                        element(
+                            "label",
+                            "",
+                            vec![
+                                self.text(t("레슨 파일 열기", "Open a lesson file")).into(),
+                                file,
+                            ],
+                        ),
+                        html! { <a download="ottla.json" href={saved}>{ self.text(t("진도 저장", "Save progress")) }</a> },
                         // `boot.js` handles this button's clicks.
                         words(
                             "button",
@@ -234,14 +241,14 @@ impl App {
             "span",
             "",
             &lang.fill(
-                Text::SoMany,
+                shared::SO_MANY,
                 &[&progress.done_us.len(), &lesson.goals.len()],
             ),
         );
 
         let mut ways = vec![button(
             "",
-            lang.text(Text::Again),
+            lang.pick("처음부터", "Start over"),
             self.click(Msg::Lesson(number)),
         )];
         if !lesson.solution.is_empty() {
@@ -251,13 +258,13 @@ impl App {
             };
             ways.push(button(
                 "reveal",
-                lang.text(Text::Solution),
+                lang.pick("풀이 보기", "Solution"),
                 self.click(Msg::Help(toggled)),
             ));
             ways.push(words(
                 "span",
                 "",
-                &lang.fill(Text::Par, &[&progress.lines, &lesson.par()]),
+                &lang.fill(shared::PAR, &[&progress.lines, &lesson.par()]),
             ));
         }
 
@@ -280,7 +287,7 @@ impl App {
                         .collect(),
                 ),
                 figure(&lesson.picture),
-                element("h3", "", vec![lang.text(Text::Goals).into(), count]),
+                element("h3", "", vec![lang.pick("목표", "Goals").into(), count]),
                 self.goals(text, &progress),
                 element("div", "hints", self.hints(lesson, text, &progress)),
                 element("div", "solution", solution),
@@ -306,7 +313,7 @@ impl App {
                 "span",
                 "unseen",
                 if at < reached {
-                    self.text(Text::Done)
+                    self.text(shared::DONE)
                 } else {
                     ""
                 },
@@ -334,11 +341,16 @@ impl App {
             ));
         }
 
-        items.extend(
-            progress
-                .broken
-                .map(|_| words("li", "advice", self.text(Text::RuleBroken))),
-        );
+        items.extend(progress.broken.map(|_| {
+            words(
+                "li",
+                "advice",
+                self.text(t(
+                    "규칙을 어겼습니다. 마지막 입력을 되돌리거나(undo) 타임라인에서 되감습니다.",
+                    "A rule was broken. Undo the last line, or rewind on the timeline.",
+                )),
+            )
+        }));
         html! { <ul class="goals" aria-live="polite">{ for items }</ul> }
     }
 
@@ -412,7 +424,7 @@ impl App {
                 hints: level - u8::from(is_open),
                 ..help
             }));
-            html! { <button class="hint-head" aria-expanded={is_open.to_string()} {onclick}>{ format!("{} {level}", self.text(Text::Hint)) }</button> }
+            html! { <button class="hint-head" aria-expanded={is_open.to_string()} {onclick}>{ format!("{} {level}", self.text(t("힌트", "Hint"))) }</button> }
         };
         let steps = lessons::steps(lesson, Some(help.goal));
         let mut first = Vec::new();
@@ -439,7 +451,7 @@ impl App {
                 };
                 commands.push(button(
                     "next go",
-                    self.text(Text::TypeAndRun),
+                    self.text(t("입력하고 실행 ⏎", "Type and run ⏎")),
                     self.click(message),
                 ));
             }
@@ -484,7 +496,11 @@ impl App {
                 steps: if is_hint { at + 1 } else { done },
             };
             parts.push(match step.wait() {
-                Some(seconds) => words("p", "note", &lang.fill(Text::Wait, &[&seconds])),
+                Some(seconds) => words(
+                    "p",
+                    "note",
+                    &lang.fill(t("{0}초쯤 기다립니다", "wait about {0} s"), &[&seconds]),
+                ),
                 None => choice(
                     "types",
                     is_hint && next == Some(at),

@@ -4,7 +4,7 @@ use yew::prelude::*;
 
 use super::{App, Msg};
 use crate::components::parts::{button, choice, element, prose, words};
-use crate::i18n::Text;
+use crate::i18n::t;
 use crate::lessons;
 use crate::link::Tempo;
 use crate::playground::{About, Prediction};
@@ -79,16 +79,27 @@ impl App {
         });
 
         let verdict = match answer {
-            None => vec![words("p", "", self.text(Text::ChooseAnswer))],
+            None => vec![words(
+                "p",
+                "",
+                self.text(t(
+                    "답을 고를 때까지 시계가 멈춥니다.",
+                    "The clock waits for your answer.",
+                )),
+            )],
             Some(own) => {
                 let verdict = self.text(if own == prediction.right {
-                    Text::Foreseen
+                    t("맞습니다.", "Correct.")
                 } else {
-                    Text::Otherwise
+                    t("아닙니다.", "Not quite.")
                 });
                 vec![
                     prose("p", &format!("**{verdict}** {}", prediction.why)),
-                    button("next go", self.text(Text::GoOn), self.click(Msg::Answered)),
+                    button(
+                        "next go",
+                        self.text(t("직접 확인하기", "See for yourself")),
+                        self.click(Msg::Answered),
+                    ),
                 ]
             }
         };

@@ -17,7 +17,7 @@ use crate::components::sketch::{self, sketch};
 use crate::components::streams::Streams;
 use crate::components::wire::wires;
 use crate::components::{ClusterProps, Frames, LagProps, SpaceTime, WireProps};
-use crate::i18n::Text;
+use crate::i18n::t;
 use crate::infra::address::{Tab, media};
 use crate::infra::document::close_menus;
 use crate::layout::Layout;
@@ -36,11 +36,23 @@ impl App {
         let lang = self.settings.lang;
         let tab = self.settings.tab;
         let event = told(&self.timeline.moments, self.begun_us, self.now_us);
-        let alert = self
-            .no_lesson
-            .as_ref()
-            .map(|reason| format!("{}: {reason}", lang.text(Text::NoLesson)));
-        let alert = alert.or_else(|| self.is_link_refused.then(|| lang.fill(Text::NoLink, &[])));
+        let alert = self.no_lesson.as_ref().map(|reason| {
+            format!(
+                "{}: {reason}",
+                lang.pick("이 레슨을 읽지 못했습니다", "This lesson could not be read")
+            )
+        });
+        let alert = alert.or_else(|| {
+            self.is_link_refused.then(|| {
+                lang.fill(
+                    t(
+                        "링크가 잘렸거나 더 새로운 버전에서 만든 것이어서 처음부터 시작합니다.",
+                        "The link is truncated or from a newer version, so the page starts afresh.",
+                    ),
+                    &[],
+                )
+            })
+        });
         let alert = alert.map(|text| html! { <p class="otherwise" role="alert">{ text }</p> });
         let is_drawn = !self.view.brokers.is_empty();
         let stage = vec![
@@ -96,7 +108,14 @@ impl App {
             self.sidebar(),
             self.goal_line().unwrap_or_default(),
             self.remote(),
-            words("p", "shortcuts", lang.text(Text::ProjectorKeys)),
+            words(
+                "p",
+                "shortcuts",
+                lang.pick(
+                    "Space 재생 · → 다음 이벤트 · L 레슨",
+                    "Space play · → next event · L lessons",
+                ),
+            ),
             self.dock(),
             self.question().unwrap_or_default(),
         ];

@@ -6,7 +6,7 @@ use yew::prelude::*;
 use super::{App, Msg, PHONE, Pane, REDUCED_MOTION, State};
 use crate::components::parts::{CROSS, button, choice, element, region, sign_button, types, words};
 use crate::components::terminal::{Terminal, Typed};
-use crate::i18n::Text;
+use crate::i18n::{Text, shared, t};
 use crate::infra::address::{media, window};
 use crate::infra::document::set_variable;
 use crate::lessons::Step;
@@ -33,7 +33,7 @@ impl App {
             self.free_terminal().map(|terminal| {
                 sign_button(
                     "more",
-                    self.text(Text::OpenTerminal),
+                    self.text(t("새 터미널", "New terminal")),
                     "M8 3v10M3 8h10",
                     self.click(Msg::Input(Input::OpenTerminal { terminal })),
                 )
@@ -43,7 +43,11 @@ impl App {
         };
 
         let mut parts = vec![
-            resize_handle(self.text(Text::TerminalHeight)),
+            resize_handle(
+                self.settings
+                    .lang
+                    .pick("터미널 높이", "Height of the terminals"),
+            ),
             element(
                 "div",
                 "shown",
@@ -59,7 +63,7 @@ impl App {
             Html::default()
         });
         parts.push(more.unwrap_or_default());
-        region("section", "terminals", self.text(Text::Terminal), parts)
+        region("section", "terminals", self.text(shared::TERMINAL), parts)
     }
 
     /// Renders one terminal with its tabs and buttons. `shown` is the number of visible terminals.
@@ -101,7 +105,7 @@ impl App {
         if shown > 1 {
             head.push(sign_button(
                 "fold",
-                &named(Text::Fold),
+                &named(t("접기", "minimise")),
                 "M3 8h10",
                 self.click(Msg::PutAway(id)),
             ));
@@ -110,7 +114,7 @@ impl App {
         if shown > 1 {
             head.push(sign_button(
                 "close",
-                &named(Text::Close),
+                &named(shared::CLOSE),
                 CROSS,
                 self.click(Msg::Input(Input::CloseTerminal { terminal: id })),
             ));
@@ -121,9 +125,12 @@ impl App {
             && matches!(self.state, State::Running | State::Loading { .. });
         let note = match self.state {
             _ if id != self.active => None,
-            State::Loading { .. } if self.is_awaited => Some(Text::AwaitedHint),
+            State::Loading { .. } if self.is_awaited => Some(t(
+                "엔진을 받으면 실행합니다",
+                "Runs once the engine has loaded",
+            )),
             _ if self.is_playing || self.settings.is_attached || !is_running => None,
-            _ => Some(Text::PausedHint),
+            _ => Some(t("시계가 멈춰 있습니다", "The clock is paused")),
         };
         let on_input = self.calls.on_input.clone();
         let typed = self.typed.clone().filter(|typed| typed.terminal == id);
@@ -146,7 +153,11 @@ impl App {
     }
 
     pub(super) fn undo_button(&self, class: &'static str) -> Html {
-        button(class, self.text(Text::Undo), self.click(Msg::Undo))
+        button(
+            class,
+            self.text(t("입력 되돌리기", "Undo")),
+            self.click(Msg::Undo),
+        )
     }
 
     /// Renders example commands to get the visitor started in an idle, nearly empty terminal. There
@@ -169,7 +180,7 @@ impl App {
             "div",
             "try",
             vec![
-                words("span", "", self.text(Text::Try)),
+                words("span", "", self.text(t("해 볼 만한 명령", "Try"))),
                 describe,
                 types("help", &self.calls.on_run),
             ],
@@ -178,7 +189,7 @@ impl App {
 
     /// Renders the list of minimised terminals, each as a button with its running program.
     fn minimized_terminals(&self) -> Html {
-        let mut rows = vec![words("b", "", self.text(Text::Running))];
+        let mut rows = vec![words("b", "", self.text(t("실행 중", "Running")))];
         for id in self
             .view
             .terminals

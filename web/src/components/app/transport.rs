@@ -6,7 +6,7 @@ use yew::prelude::*;
 use super::{App, Msg};
 use crate::components::parts::{button, element, px, region, sign_button, words};
 use crate::components::timeline::Timeline;
-use crate::i18n::Text;
+use crate::i18n::t;
 use crate::pace;
 
 impl App {
@@ -15,9 +15,9 @@ impl App {
     pub(super) fn transport(&self) -> Html {
         let lang = self.settings.lang;
         let (name, sign) = if self.is_playing {
-            (Text::Pause, "M4 3h3v10H4zM9 3h3v10H9z")
+            (t("일시 정지", "Pause"), "M4 3h3v10H4zM9 3h3v10H9z")
         } else {
-            (Text::Play, "M5 3l8 5-8 5z")
+            (t("재생", "Play"), "M5 3l8 5-8 5z")
         };
         let mut clock = vec![words(
             "span",
@@ -25,13 +25,13 @@ impl App {
             &format!("{} s", pace::clock(self.now_us)),
         )];
         if !self.is_playing {
-            clock.push(words("small", "", lang.text(Text::Paused)));
+            clock.push(words("small", "", lang.pick("일시 정지", "paused")));
         }
 
         let branch = |at: usize| {
             button(
                 "next branch",
-                &format!("{} {}", lang.text(Text::Branch), at + 1),
+                &format!("{} {}", lang.pick("분기", "branch"), at + 1),
                 self.click(Msg::Switch(at)),
             )
         };
@@ -44,7 +44,7 @@ impl App {
             )
         });
         let slider = html! {
-            <input type="range" aria-label={lang.text(Text::Speed)} min="-20" max="20" step="1"
+            <input type="range" aria-label={lang.pick("속도", "Speed")} min="-20" max="20" step="1"
                 value={px(self.exponent * 10.0)} aria-valuetext={pace::label(self.exponent)} {oninput} />
         };
 
@@ -64,13 +64,13 @@ impl App {
             ),
             sign_button(
                 "one-step",
-                lang.text(Text::Step),
+                lang.pick("한 단계", "One step"),
                 "M2 8h9M8 4.5L11.5 8 8 11.5M14 3v10",
                 self.click(Msg::Step),
             ),
             button(
                 "moment-next",
-                &format!("{} →", lang.text(Text::NextMoment)),
+                &format!("{} →", lang.pick("다음 이벤트", "Next event")),
                 self.click(Msg::NextMoment),
             ),
             element(
@@ -83,8 +83,8 @@ impl App {
         let otherwise = self
             .timeline
             .is_otherwise
-            .then(|| words("p", "otherwise", lang.text(Text::OtherBuild)));
+            .then(|| words("p", "otherwise", lang.pick("이 링크는 다른 버전의 Ottla에서 만들었습니다. 입력은 같지만 결과가 다를 수 있습니다.", "This link was made by another build of Ottla: the input is the same, the outcome may differ.")));
         parts.push(otherwise.unwrap_or_default());
-        region("section", "transport", lang.text(Text::Clock), parts)
+        region("section", "transport", lang.pick("시계", "Clock"), parts)
     }
 }

@@ -5,7 +5,7 @@ use yew::prelude::*;
 use super::{App, Msg};
 use crate::caption::Caption;
 use crate::components::parts::{button, element};
-use crate::i18n::Text;
+use crate::i18n::{Text, shared, t};
 use crate::lessons::{self, FIRST_STEPS};
 use crate::playground::{Input, MomentKind};
 use crate::setups::{self, Setup};
@@ -32,7 +32,7 @@ impl App {
             .flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
             && inputs.any(
-                |entry| matches!(&entry.input, Input::ShellLine { text, .. } if !is_button_command(text)),
+                |entry| matches!(&entry.input, Input::Line { text, .. } if !is_button_command(text) && !["undo", "clear"].contains(&text.trim())),
             )
     }
 
@@ -91,7 +91,14 @@ impl App {
         element(
             "p",
             "about",
-            vec![self.text(Text::About).into(), self.get_link()],
+            vec![
+                self.text(t(
+                    "Ottla는 바이너리 하나로 된 Kafka입니다. 화면의 브로커는 실제로 동작합니다. ",
+                    "Ottla is Kafka in one binary. These are real brokers. ",
+                ))
+                .into(),
+                self.get_link(),
+            ],
         )
     }
 
@@ -100,7 +107,7 @@ impl App {
     pub(super) fn get_link(&self) -> Html {
         let address = option_env!("OTTLA_REPOSITORY").filter(|address| !address.is_empty());
         address
-            .map(|href| html! { <a {href}>{ self.text(Text::GetIt) }</a> })
+            .map(|href| html! { <a {href}>{ self.text(t("Ottla 받기", "Get Ottla")) }</a> })
             .unwrap_or_default()
     }
 
@@ -124,13 +131,13 @@ impl App {
 
         let (sentence, numbers) = setups::acks_story(&self.view);
         let mut actions = Vec::new();
-        if sentence == Text::AcksEnd {
+        if sentence == shared::ACKS_END {
             let lesson = button(
                 "next go",
-                self.text(Text::AcksLesson),
+                self.text(t("직접 해 보기 →", "Try it yourself →")),
                 self.click(Msg::Lesson(ACKS_LESSON)),
             );
-            actions = vec![self.acks_button(Text::PlayAgain), lesson];
+            actions = vec![self.acks_button(t("다시 보기", "Play again")), lesson];
         }
 
         Some((

@@ -10,7 +10,7 @@ use yew::prelude::*;
 
 use super::{App, Help, Msg, Pane, REDUCED_MOTION, State};
 use crate::components::sketch;
-use crate::i18n::{Lang, Text};
+use crate::i18n::{Lang, shared};
 use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media};
 use crate::infra::frame::{after_frame, now_ms};
 use crate::infra::worker::{Arrival, Engine};
@@ -104,7 +104,7 @@ impl App {
         self.resumes = false;
         self.guide = Guide::default();
         address::bring("", self.own_lesson.as_deref());
-        self.settings.apply(self.settings.lang.text(Text::Title));
+        self.settings.apply(self.settings.lang.text(shared::TITLE));
         self.begin(ctx);
     }
 
@@ -337,7 +337,7 @@ impl App {
                     self.no_lesson = None;
                     self.settings.lesson = OWN_LESSON;
                     self.is_trusted = false;
-                    self.settings.apply(self.settings.lang.text(Text::Title));
+                    self.settings.apply(self.settings.lang.text(shared::TITLE));
                     self.forget();
                     self.begun_us = self.kept.as_ref().map_or(0, lesson_start_us);
                 }

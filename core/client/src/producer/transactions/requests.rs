@@ -1,5 +1,6 @@
 //! The requests of a transactional producer to its coordinators, and their responses.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -30,7 +31,7 @@ pub(super) enum TransactionRequest {
     /// The coordinator of a group, or else of the transactional id.
     Coordinator(Option<Str>),
     Epoch,
-    AddPartitions(Vec<(Str, i32)>),
+    AddPartitions(Vec<TopicPartition>),
     AddGroup(Str),
     Offsets(GroupOffsets),
     End {
@@ -181,7 +182,7 @@ impl Producer {
                 )
             }
             TransactionRequest::AddPartitions(places) => {
-                let topics = grouped(places.iter().cloned());
+                let topics = ottla_base::ids::by_topic(places);
                 let request = AddPartitionsToTxnRequest {
                     v3_and_below_transactional_id: transactional_id,
                     v3_and_below_producer_id: producer_id,

@@ -6,7 +6,7 @@ use ottla_base::rng::Rng;
 
 use super::*;
 use crate::producer_state::ProducerEntry;
-use crate::record::increment_sequence;
+use ottla_record::increment_sequence;
 
 /// A record as the model knows it.
 #[derive(Clone, Debug, PartialEq)]

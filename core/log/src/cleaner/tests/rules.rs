@@ -1,8 +1,8 @@
 //! Tests of compaction, rule by rule.
 
 use super::*;
-use crate::record::TimestampType;
 use crate::{FetchIsolation, LogError, OpenLog};
+use ottla_record::TimestampType;
 
 #[test]
 fn the_last_record_of_each_key_stays_where_it_was() {
@@ -578,7 +578,7 @@ fn reads_and_appends_go_on() {
 
         let found = read(&mut log, &mut store, end).records.unwrap();
         assert_eq!(
-            crate::record::batches(&store.read_slice(&found).unwrap())
+            ottla_record::batches(&store.read_slice(&found).unwrap())
                 .next()
                 .unwrap()
                 .unwrap()
@@ -601,7 +601,7 @@ fn reads_and_appends_go_on() {
         .unwrap();
     let next = store.read_slice(&next.records.unwrap()).unwrap();
     assert_eq!(
-        crate::record::batches(&next)
+        ottla_record::batches(&next)
             .next()
             .unwrap()
             .unwrap()

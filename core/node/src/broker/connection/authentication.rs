@@ -25,7 +25,7 @@ const VERSIONS_ASKED_MAX: u8 = 5;
 
 /// The SASL state of a connection. The default refuses every login.
 #[derive(Clone, Debug, Default)]
-pub struct Authentication {
+pub(crate) struct Authentication {
     realm: Arc<Realm>,
     nonce: String,
     handshakes: u64,
@@ -52,7 +52,7 @@ struct Session {
 
 /// The SASL layer's decision on an incoming frame: pass it to the request handlers, answer it
 /// directly, or fail the login.
-pub enum Verdict<L> {
+pub(crate) enum Verdict<L> {
     /// The frame is a request for the handlers.
     Pass,
     Answer(Frame<L>),
@@ -62,7 +62,7 @@ pub enum Verdict<L> {
 }
 
 /// The parts of the connection's state that a login reads and updates.
-pub struct LoginContext<'a> {
+pub(crate) struct LoginContext<'a> {
     pub config: &'a BrokerConfig,
     pub image: &'a MetadataImage,
     pub now: Now,
@@ -72,7 +72,7 @@ pub struct LoginContext<'a> {
 impl Authentication {
     /// Creates the SASL state of a connection that has not logged in yet. `realm` holds the
     /// listener's login settings, and `nonce` is the server's nonce for SCRAM.
-    pub fn new(realm: Arc<Realm>, nonce: String) -> Self {
+    pub(crate) fn new(realm: Arc<Realm>, nonce: String) -> Self {
         Self {
             realm,
             nonce,
@@ -80,14 +80,14 @@ impl Authentication {
         }
     }
 
-    pub fn is_logged_in(&self) -> bool {
+    pub(crate) fn is_logged_in(&self) -> bool {
         self.session.is_some()
     }
 
     /// Checks an incoming frame against the connection's SASL state. The verdict is to serve the
     /// request, to continue the login or to refuse the client. On an error, the connection must
     /// close at once.
-    pub fn meet<L>(
+    pub(crate) fn meet<L>(
         &mut self,
         mut around: LoginContext<'_>,
         frame: &Bytes,

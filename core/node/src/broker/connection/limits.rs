@@ -19,7 +19,7 @@ use crate::metadata::quotas::{ClientQuotasImage, QuotaKind};
 
 /// The kinds of quota that are set for at least one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     produce: bool,
     fetch: bool,
     request: bool,
@@ -27,7 +27,7 @@ pub struct Limits {
 
 /// A response that waits for its throttle time.
 #[derive(Clone, Debug)]
-pub struct ThrottledResponse<S: LogStore> {
+pub(crate) struct ThrottledResponse<S: LogStore> {
     /// The response; `None` if nothing is to be sent.
     pub answer: Option<Frame<S::Slice>>,
     /// The throttle time that the controller has already imposed, in ms.
@@ -39,7 +39,7 @@ pub struct ThrottledResponse<S: LogStore> {
 impl Limits {
     /// Notes for each kind of quota (produce, fetch and request) whether it is configured for at
     /// least one client.
-    pub fn new(quotas: &ClientQuotasImage) -> Self {
+    pub(crate) fn new(quotas: &ClientQuotasImage) -> Self {
         Self {
             produce: quotas.is_limited(QuotaKind::Produce),
             fetch: quotas.is_limited(QuotaKind::Fetch),
@@ -49,7 +49,7 @@ impl Limits {
 
     /// Tells whether a byte-rate or request-time quota applies to the connection's Produce
     /// requests. If so, those requests are handled one at a time.
-    pub fn of_produce(self) -> bool {
+    pub(crate) fn of_produce(self) -> bool {
         self.produce || self.request
     }
 }

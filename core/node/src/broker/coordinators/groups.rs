@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use bytes::Bytes;
 use ottla_base::ids::TopicPartition;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Str};
 
 use super::partition::{PartitionCoordinator, PartitionCoordinators};

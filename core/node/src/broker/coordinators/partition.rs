@@ -4,16 +4,16 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
-use ottla_log::record::{BatchBuilder, BatchOptions};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
+use ottla_record::{BatchBuilder, BatchOptions};
 
 use crate::broker::Message;
 use crate::broker::shard::Partitions;
@@ -75,7 +75,7 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
 }
 
 /// The shard's interface to the coordinators of one internal topic, whatever their kind.
-pub trait TopicCoordinators<S: LogStore> {
+pub(crate) trait TopicCoordinators<S: LogStore> {
     /// Notes that a coordinator is due for partition `index` of the internal topic: this shard now
     /// leads it, but its log is not open yet. Once the log is open, `load` starts the coordinator.
     fn expect(&mut self, index: i32, id: TopicIdPartition);
@@ -235,7 +235,7 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
     /// Returns the topic id and number of partition `index` of a coordinator topic, such as
     /// `__consumer_offsets`. Returns `None` unless that partition's coordinator is still waiting
     /// for its log to open.
-    pub fn waits_for(&self, index: i32) -> Option<TopicIdPartition> {
+    pub(crate) fn waits_for(&self, index: i32) -> Option<TopicIdPartition> {
         self.by_partition
             .get(&index)
             .filter(|(_, phase)| matches!(phase, Phase::Waiting))

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::planted::Planted;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
+use ottla_planted::Planted;
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
 
 use super::partition::PartitionCoordinator;

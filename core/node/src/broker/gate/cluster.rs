@@ -15,7 +15,7 @@ use crate::security::affects_authentication;
 
 /// Returns the authorisation check for an API that requires permission for `operation` on the
 /// cluster.
-pub fn needs<M: Request>(
+pub(crate) fn needs<M: Request>(
     operation: Operation,
 ) -> impl FnOnce(&mut RuleContext<'_, M::Response>, &mut M) -> PermissionResult {
     move |check, _| {
@@ -28,7 +28,7 @@ pub fn needs<M: Request>(
 
 /// Returns an authorisation check that requires `operation` on the cluster. On denial, the
 /// response's error message names the missing permission, as Kafka's does.
-pub fn needs_and_says<M: Request>(
+pub(crate) fn needs_and_says<M: Request>(
     operation: Operation,
 ) -> impl FnOnce(&mut RuleContext<'_, M::Response>, &mut M) -> PermissionResult {
     move |check, _| require_on_cluster::<M>(check.access, operation)
@@ -47,7 +47,7 @@ fn require_on_cluster<M: Request>(access: Access<'_>, operation: Operation) -> P
 
 /// Allows DescribeCluster for every principal. The response's `cluster_authorized_operations` is
 /// reduced to the operations that the principal may perform.
-pub fn describe_cluster(
+pub(crate) fn describe_cluster(
     check: &mut RuleContext<'_, DescribeClusterResponse>,
     _: &mut DescribeClusterRequest,
 ) -> PermissionResult {
@@ -57,7 +57,7 @@ pub fn describe_cluster(
 
 /// Authorises a DescribeLogDirs request, which requires Describe permission on the cluster. Before
 /// version 3, a denied client just gets an empty list of directories.
-pub fn describe_log_dirs(
+pub(crate) fn describe_log_dirs(
     check: &mut RuleContext<'_, DescribeLogDirsResponse>,
     _: &mut DescribeLogDirsRequest,
 ) -> PermissionResult {
@@ -77,7 +77,7 @@ fn acl_resource(resource_type: i8, name: &str) -> Resource<'_> {
 }
 
 /// Requires DescribeConfigs permission for each resource.
-pub fn describe_configs(
+pub(crate) fn describe_configs(
     check: &mut RuleContext<'_, DescribeConfigsResponse>,
     asked: &mut DescribeConfigsRequest,
 ) -> PermissionResult {
@@ -122,7 +122,7 @@ fn require_alter_configs<'a>(
 
 /// Authorises an AlterConfigs request, resource by resource. This API removes the keys that it
 /// omits, so for a broker the caller must also be allowed to alter the keys that are currently set.
-pub fn alter_configs(
+pub(crate) fn alter_configs(
     check: &mut RuleContext<'_, AlterConfigsResponse>,
     asked: &mut AlterConfigsRequest,
 ) -> PermissionResult {
@@ -156,7 +156,7 @@ pub fn alter_configs(
 }
 
 /// Requires permission to alter the named keys of each resource.
-pub fn incremental_alter_configs(
+pub(crate) fn incremental_alter_configs(
     check: &mut RuleContext<'_, IncrementalAlterConfigsResponse>,
     asked: &mut IncrementalAlterConfigsRequest,
 ) -> PermissionResult {
@@ -176,7 +176,7 @@ pub fn incremental_alter_configs(
 }
 
 /// Authorises an AlterReplicaLogDirs request, which needs Alter permission on the cluster.
-pub fn alter_replica_log_dirs(
+pub(crate) fn alter_replica_log_dirs(
     check: &mut RuleContext<'_, AlterReplicaLogDirsResponse>,
     asked: &mut AlterReplicaLogDirsRequest,
 ) -> PermissionResult {
@@ -192,7 +192,7 @@ pub fn alter_replica_log_dirs(
 }
 
 /// Authorises an ElectLeaders request, which requires Alter permission on the cluster.
-pub fn elect_leaders(
+pub(crate) fn elect_leaders(
     check: &mut RuleContext<'_, ElectLeadersResponse>,
     asked: &mut ElectLeadersRequest,
 ) -> PermissionResult {
@@ -208,7 +208,7 @@ pub fn elect_leaders(
 /// Authorises an AlterPartitionReassignments request, which requires Alter permission on the
 /// cluster. Brokers also use this API to add a token that marks the remote store as this cluster's.
 /// Such a request requires ClusterAction instead.
-pub fn alter_partition_reassignments(
+pub(crate) fn alter_partition_reassignments(
     check: &mut RuleContext<'_, AlterPartitionReassignmentsResponse>,
     asked: &mut AlterPartitionReassignmentsRequest,
 ) -> PermissionResult {
@@ -226,7 +226,7 @@ pub fn alter_partition_reassignments(
 }
 
 /// Authorises a ListPartitionReassignments request, which needs Describe permission on the cluster.
-pub fn list_partition_reassignments(
+pub(crate) fn list_partition_reassignments(
     check: &mut RuleContext<'_, ListPartitionReassignmentsResponse>,
     asked: &mut ListPartitionReassignmentsRequest,
 ) -> PermissionResult {
@@ -240,7 +240,7 @@ pub fn list_partition_reassignments(
 
 /// Authorises a DescribeClientQuotas request, which needs DescribeConfigs permission on the
 /// cluster.
-pub fn describe_client_quotas(
+pub(crate) fn describe_client_quotas(
     check: &mut RuleContext<'_, DescribeClientQuotasResponse>,
     _: &mut DescribeClientQuotasRequest,
 ) -> PermissionResult {
@@ -252,7 +252,7 @@ pub fn describe_client_quotas(
 }
 
 /// Authorises an AlterClientQuotas request, which needs AlterConfigs permission on the cluster.
-pub fn alter_client_quotas(
+pub(crate) fn alter_client_quotas(
     check: &mut RuleContext<'_, AlterClientQuotasResponse>,
     asked: &mut AlterClientQuotasRequest,
 ) -> PermissionResult {
@@ -278,7 +278,7 @@ pub fn alter_client_quotas(
 
 /// Authorises a DescribeUserScramCredentials request, which requires Describe permission on the
 /// cluster.
-pub fn describe_user_scram_credentials(
+pub(crate) fn describe_user_scram_credentials(
     check: &mut RuleContext<'_, DescribeUserScramCredentialsResponse>,
     asked: &mut DescribeUserScramCredentialsRequest,
 ) -> PermissionResult {
@@ -298,7 +298,7 @@ pub fn describe_user_scram_credentials(
 }
 
 /// Authorises an AlterUserScramCredentials request, which needs Alter permission on the cluster.
-pub fn alter_user_scram_credentials(
+pub(crate) fn alter_user_scram_credentials(
     check: &mut RuleContext<'_, AlterUserScramCredentialsResponse>,
     asked: &mut AlterUserScramCredentialsRequest,
 ) -> PermissionResult {

@@ -20,7 +20,7 @@ const HIDDEN_TOPOLOGY: &str =
 
 /// Authorises a FindCoordinator request. It needs Describe permission on each group or
 /// transactional id, and ClusterAction for other key types.
-pub fn find_coordinator(
+pub(crate) fn find_coordinator(
     check: &mut RuleContext<'_, FindCoordinatorResponse>,
     asked: &mut FindCoordinatorRequest,
 ) -> PermissionResult {
@@ -45,7 +45,7 @@ pub fn find_coordinator(
 }
 
 /// Authorises a JoinGroup request, which needs Read permission on the group.
-pub fn join_group(
+pub(crate) fn join_group(
     check: &mut RuleContext<'_, JoinGroupResponse>,
     asked: &mut JoinGroupRequest,
 ) -> PermissionResult {
@@ -57,7 +57,7 @@ pub fn join_group(
 }
 
 /// Authorises a SyncGroup request, which needs Read permission on the group.
-pub fn sync_group(
+pub(crate) fn sync_group(
     check: &mut RuleContext<'_, SyncGroupResponse>,
     asked: &mut SyncGroupRequest,
 ) -> PermissionResult {
@@ -65,7 +65,7 @@ pub fn sync_group(
 }
 
 /// Authorises a Heartbeat request, which needs Read permission on the group.
-pub fn heartbeat(
+pub(crate) fn heartbeat(
     check: &mut RuleContext<'_, HeartbeatResponse>,
     asked: &mut HeartbeatRequest,
 ) -> PermissionResult {
@@ -73,7 +73,7 @@ pub fn heartbeat(
 }
 
 /// Authorises a LeaveGroup request, which needs Read permission on the group.
-pub fn leave_group(
+pub(crate) fn leave_group(
     check: &mut RuleContext<'_, LeaveGroupResponse>,
     asked: &mut LeaveGroupRequest,
 ) -> PermissionResult {
@@ -82,7 +82,7 @@ pub fn leave_group(
 
 /// Authorises an OffsetCommit request, which needs Read permission on the group and on each topic.
 /// Denied topics are removed from the request.
-pub fn offset_commit(
+pub(crate) fn offset_commit(
     check: &mut RuleContext<'_, OffsetCommitResponse>,
     asked: &mut OffsetCommitRequest,
 ) -> PermissionResult {
@@ -97,7 +97,7 @@ pub fn offset_commit(
 
 /// Authorises an OffsetFetch request, which needs Describe permission on each group and topic that
 /// it names. If it asks for all topics, those without that permission are left out of the response.
-pub fn offset_fetch(
+pub(crate) fn offset_fetch(
     check: &mut RuleContext<'_, OffsetFetchResponse>,
     asked: &mut OffsetFetchRequest,
 ) -> PermissionResult {
@@ -160,7 +160,7 @@ pub fn offset_fetch(
 }
 
 /// Requires Delete permission on the group and Read on each topic.
-pub fn offset_delete(
+pub(crate) fn offset_delete(
     check: &mut RuleContext<'_, OffsetDeleteResponse>,
     asked: &mut OffsetDeleteRequest,
 ) -> PermissionResult {
@@ -175,7 +175,7 @@ pub fn offset_delete(
 
 /// Requires Describe permission on each group, and limits the reported authorised operations to the
 /// principal's.
-pub fn describe_groups(
+pub(crate) fn describe_groups(
     check: &mut RuleContext<'_, DescribeGroupsResponse>,
     asked: &mut DescribeGroupsRequest,
 ) -> PermissionResult {
@@ -193,7 +193,7 @@ pub fn describe_groups(
 }
 
 /// Hides the groups that the principal may not describe, unless it may describe the cluster.
-pub fn list_groups(
+pub(crate) fn list_groups(
     check: &mut RuleContext<'_, ListGroupsResponse>,
     _: &mut ListGroupsRequest,
 ) -> PermissionResult {
@@ -208,7 +208,7 @@ pub fn list_groups(
 }
 
 /// Authorises a DeleteGroups request, which needs Delete permission on each group.
-pub fn delete_groups(
+pub(crate) fn delete_groups(
     check: &mut RuleContext<'_, DeleteGroupsResponse>,
     asked: &mut DeleteGroupsRequest,
 ) -> PermissionResult {
@@ -238,7 +238,7 @@ fn is_hidden(access: Access<'_>, id: Uuid) -> bool {
 
 /// Requires Read permission on the group and Describe on the subscribed topics, and hides forbidden
 /// topics from the assignment.
-pub fn consumer_group_heartbeat(
+pub(crate) fn consumer_group_heartbeat(
     check: &mut RuleContext<'_, ConsumerGroupHeartbeatResponse>,
     asked: &mut ConsumerGroupHeartbeatRequest,
 ) -> PermissionResult {
@@ -256,7 +256,7 @@ pub fn consumer_group_heartbeat(
 
 /// Authorises a ConsumerGroupDescribe request. Each group needs Describe permission on itself and
 /// on all topics assigned to its members; otherwise it gets an error entry in the response.
-pub fn consumer_group_describe(
+pub(crate) fn consumer_group_describe(
     check: &mut RuleContext<'_, ConsumerGroupDescribeResponse>,
     asked: &mut ConsumerGroupDescribeRequest,
 ) -> PermissionResult {
@@ -287,7 +287,7 @@ pub fn consumer_group_describe(
 
 /// Authorises a StreamsGroupHeartbeat request, which needs Read permission on the group and
 /// Describe on all topics of the topology.
-pub fn streams_group_heartbeat(
+pub(crate) fn streams_group_heartbeat(
     check: &mut RuleContext<'_, StreamsGroupHeartbeatResponse>,
     asked: &mut StreamsGroupHeartbeatRequest,
 ) -> PermissionResult {
@@ -337,7 +337,7 @@ pub(super) fn update_topology_description(
 }
 
 /// Requires Describe permission on each group and on all topics of its topology.
-pub fn streams_group_describe(
+pub(crate) fn streams_group_describe(
     check: &mut RuleContext<'_, StreamsGroupDescribeResponse>,
     asked: &mut StreamsGroupDescribeRequest,
 ) -> PermissionResult {
@@ -376,7 +376,7 @@ pub fn streams_group_describe(
 }
 
 /// Requires Read permission on the group and Describe on the subscribed topics.
-pub fn share_group_heartbeat(
+pub(crate) fn share_group_heartbeat(
     check: &mut RuleContext<'_, ShareGroupHeartbeatResponse>,
     asked: &mut ShareGroupHeartbeatRequest,
 ) -> PermissionResult {
@@ -386,7 +386,7 @@ pub fn share_group_heartbeat(
 
 /// Authorises a ShareGroupDescribe request, which needs Describe permission on each group and on
 /// all topics assigned to its members.
-pub fn share_group_describe(
+pub(crate) fn share_group_describe(
     check: &mut RuleContext<'_, ShareGroupDescribeResponse>,
     asked: &mut ShareGroupDescribeRequest,
 ) -> PermissionResult {
@@ -415,7 +415,7 @@ pub fn share_group_describe(
 
 /// Requires Read permission on the group and on each topic, including those already in the share
 /// session.
-pub fn share_fetch(
+pub(crate) fn share_fetch(
     check: &mut RuleContext<'_, ShareFetchResponse>,
     asked: &mut ShareFetchRequest,
 ) -> PermissionResult {
@@ -486,7 +486,7 @@ pub fn share_fetch(
 }
 
 /// Requires Read permission on the group and on each topic.
-pub fn share_acknowledge(
+pub(crate) fn share_acknowledge(
     check: &mut RuleContext<'_, ShareAcknowledgeResponse>,
     asked: &mut ShareAcknowledgeRequest,
 ) -> PermissionResult {
@@ -503,7 +503,7 @@ pub fn share_acknowledge(
 
 /// Authorises a DescribeShareGroupOffsets request, which requires Describe permission on each group
 /// and topic. Topics that the client may not describe are hidden from the response.
-pub fn describe_share_group_offsets(
+pub(crate) fn describe_share_group_offsets(
     check: &mut RuleContext<'_, DescribeShareGroupOffsetsResponse>,
     asked: &mut DescribeShareGroupOffsetsRequest,
 ) -> PermissionResult {
@@ -548,7 +548,7 @@ pub fn describe_share_group_offsets(
 
 /// Authorises an AlterShareGroupOffsets request, which needs Read permission on the group and on
 /// each topic.
-pub fn alter_share_group_offsets(
+pub(crate) fn alter_share_group_offsets(
     check: &mut RuleContext<'_, AlterShareGroupOffsetsResponse>,
     asked: &mut AlterShareGroupOffsetsRequest,
 ) -> PermissionResult {
@@ -570,7 +570,7 @@ pub fn alter_share_group_offsets(
 
 /// Authorises a DeleteShareGroupOffsets request. It needs Delete permission on the group, and Read
 /// on each topic.
-pub fn delete_share_group_offsets(
+pub(crate) fn delete_share_group_offsets(
     check: &mut RuleContext<'_, DeleteShareGroupOffsetsResponse>,
     asked: &mut DeleteShareGroupOffsetsRequest,
 ) -> PermissionResult {

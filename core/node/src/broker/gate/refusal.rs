@@ -32,7 +32,7 @@ const MESSAGE: &str = "ErrorMessage";
 
 /// The reason why a request, or a part of one, is refused.
 #[derive(Clone, Debug)]
-pub struct Denied {
+pub(crate) struct Denied {
     pub error: ErrorCode,
     /// The error message. `None` leaves the field at its default, which is null in some responses
     /// and empty in others.
@@ -85,7 +85,7 @@ impl Access<'_> {
 
 impl Denied {
     /// Creates a denial of a client's request with this error code and no message.
-    pub fn new(error: ErrorCode) -> Self {
+    pub(crate) fn new(error: ErrorCode) -> Self {
         Self {
             error,
             message: None,
@@ -94,7 +94,7 @@ impl Denied {
     }
 
     /// Sets the error message that the denied client receives.
-    pub fn saying(self, sentence: impl Into<Str>) -> Self {
+    pub(crate) fn saying(self, sentence: impl Into<Str>) -> Self {
         Self {
             message: Some(Some(sentence.into())),
             ..self
@@ -102,14 +102,14 @@ impl Denied {
     }
 
     /// Gives this authorisation failure Kafka's standard message for its error code.
-    pub fn spoken(self) -> Self {
+    pub(crate) fn spoken(self) -> Self {
         let sentence = self.error.message();
         self.saying(sentence)
     }
 
     /// Returns this denial with a null error message, so that the response carries only the error
     /// code.
-    pub fn silent(self) -> Self {
+    pub(crate) fn silent(self) -> Self {
         Self {
             message: Some(None),
             ..self
@@ -117,7 +117,7 @@ impl Denied {
     }
 
     /// Builds the response that denies the entire request `asked` with this authorisation error.
-    pub fn whole<A: Struct + Default>(&self, asked: &dyn Struct, version: i16) -> A {
+    pub(crate) fn whole<A: Struct + Default>(&self, asked: &dyn Struct, version: i16) -> A {
         let mut answer = A::default();
         self.fill(&mut answer, Ref::Struct(asked), version);
         answer
@@ -125,7 +125,7 @@ impl Denied {
 
     /// Builds the response entry for `asked`, an unauthorised item of a request, such as one topic.
     /// The entry repeats the item's name or id and carries the authorisation error.
-    pub fn part<A: Struct + Default>(&self, asked: &dyn Value, version: i16) -> A {
+    pub(crate) fn part<A: Struct + Default>(&self, asked: &dyn Value, version: i16) -> A {
         let mut answer = A::default();
         copy_identifying_fields(&mut answer, asked.get(), version);
         self.fill(&mut answer, asked.get(), version);
@@ -134,7 +134,7 @@ impl Denied {
 
     /// Builds an error entry for the response to a denied request, one for each requested topic,
     /// partition or other element in `asked`.
-    pub fn parts<A: Struct + Default>(&self, asked: &[impl Value], version: i16) -> Vec<A> {
+    pub(crate) fn parts<A: Struct + Default>(&self, asked: &[impl Value], version: i16) -> Vec<A> {
         asked.iter().map(|part| self.part(part, version)).collect()
     }
 
@@ -189,7 +189,7 @@ pub fn fill_refusal(
 }
 
 /// Tells whether a response has a top-level error code that is set.
-pub fn has_failed(answer: &dyn Struct) -> bool {
+pub(crate) fn has_failed(answer: &dyn Struct) -> bool {
     let at = answer
         .schema()
         .fields

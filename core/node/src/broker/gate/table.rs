@@ -9,7 +9,7 @@ use crate::authorizer::Operation::{Alter, ClusterAction, Describe, DescribeConfi
 
 /// Checks a request against its API's authorization rule. An error is a reason to close the
 /// connection.
-pub fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> {
+pub(crate) fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> {
     let is_controller = gate
         .config
         .is_controller_listener(&gate.request.context.listener);

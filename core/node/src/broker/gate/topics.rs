@@ -1,10 +1,10 @@
 //! The rules of requests about topics.
 
-use ottla_log::record::entries;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::entries;
 
 use super::{Denied, PermissionResult, RuleContext};
 use crate::authorizer::Access;
@@ -15,7 +15,7 @@ use crate::authorizer::Resource::{Cluster, Topic, TransactionalId};
 
 /// Requires Write permission on each topic, and on the transactional id if a batch is
 /// transactional.
-pub fn produce(
+pub(crate) fn produce(
     check: &mut RuleContext<'_, ProduceResponse>,
     asked: &mut ProduceRequest,
 ) -> PermissionResult {
@@ -42,7 +42,7 @@ pub fn produce(
 
 /// Authorises a ListOffsets request, which needs Describe permission on each topic. Denied topics
 /// are taken out of the request.
-pub fn list_offsets(
+pub(crate) fn list_offsets(
     check: &mut RuleContext<'_, ListOffsetsResponse>,
     asked: &mut ListOffsetsRequest,
 ) -> PermissionResult {
@@ -56,7 +56,7 @@ pub fn list_offsets(
 
 /// Authorises an OffsetForLeaderEpoch request, which needs either ClusterAction permission on the
 /// cluster or Describe on each topic.
-pub fn offset_for_leader_epoch(
+pub(crate) fn offset_for_leader_epoch(
     check: &mut RuleContext<'_, OffsetForLeaderEpochResponse>,
     asked: &mut OffsetForLeaderEpochRequest,
 ) -> PermissionResult {
@@ -71,7 +71,7 @@ pub fn offset_for_leader_epoch(
 }
 
 /// Authorises a DeleteRecords request, which needs Delete permission on each topic.
-pub fn delete_records(
+pub(crate) fn delete_records(
     check: &mut RuleContext<'_, DeleteRecordsResponse>,
     asked: &mut DeleteRecordsRequest,
 ) -> PermissionResult {
@@ -84,7 +84,7 @@ pub fn delete_records(
 }
 
 /// Requires Read permission on each topic.
-pub fn describe_producers(
+pub(crate) fn describe_producers(
     check: &mut RuleContext<'_, DescribeProducersResponse>,
     asked: &mut DescribeProducersRequest,
 ) -> PermissionResult {
@@ -103,7 +103,7 @@ pub fn describe_producers(
 /// Authorises a Metadata request. Each named topic needs Describe permission, and Create if it
 /// would be auto-created. Other topics that the principal may not describe are removed from the
 /// response.
-pub fn metadata(
+pub(crate) fn metadata(
     check: &mut RuleContext<'_, MetadataResponse>,
     asked: &mut MetadataRequest,
 ) -> PermissionResult {
@@ -142,7 +142,7 @@ pub fn metadata(
 
 /// Authorises a CreateTopics request, which needs Create permission on the cluster or on each
 /// topic. Without DescribeConfigs permission, the response omits the topic's settings.
-pub fn create_topics(
+pub(crate) fn create_topics(
     check: &mut RuleContext<'_, CreateTopicsResponse>,
     asked: &mut CreateTopicsRequest,
 ) -> PermissionResult {
@@ -173,7 +173,7 @@ pub fn create_topics(
 }
 
 /// Requires Delete permission on the cluster, or else Describe and Delete on each topic.
-pub fn delete_topics(
+pub(crate) fn delete_topics(
     check: &mut RuleContext<'_, DeleteTopicsResponse>,
     asked: &mut DeleteTopicsRequest,
 ) -> PermissionResult {
@@ -222,7 +222,7 @@ pub fn delete_topics(
 }
 
 /// Authorises a CreatePartitions request, which requires Alter permission on each topic.
-pub fn create_partitions(
+pub(crate) fn create_partitions(
     check: &mut RuleContext<'_, CreatePartitionsResponse>,
     asked: &mut CreatePartitionsRequest,
 ) -> PermissionResult {

@@ -13,7 +13,7 @@ use crate::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
 
 /// Requires Write permission on the transactional id, and TwoPhaseCommit if requested. Without an
 /// id, requires Write on some topic or IdempotentWrite on the cluster.
-pub fn init_producer_id(
+pub(crate) fn init_producer_id(
     check: &mut RuleContext<'_, InitProducerIdResponse>,
     asked: &mut InitProducerIdRequest,
 ) -> PermissionResult {
@@ -31,7 +31,7 @@ pub fn init_producer_id(
 
 /// Authorises AddPartitionsToTxn. A producer needs Write on the transactional id and on every
 /// topic. From version 4 on only brokers send the request, and they need ClusterAction instead.
-pub fn add_partitions_to_txn(
+pub(crate) fn add_partitions_to_txn(
     check: &mut RuleContext<'_, AddPartitionsToTxnResponse>,
     asked: &mut AddPartitionsToTxnRequest,
 ) -> PermissionResult {
@@ -73,7 +73,7 @@ pub fn add_partitions_to_txn(
 
 /// Authorises an AddOffsetsToTxn request, which needs Write permission on the transactional id and
 /// Read on the group.
-pub fn add_offsets_to_txn(
+pub(crate) fn add_offsets_to_txn(
     check: &mut RuleContext<'_, AddOffsetsToTxnResponse>,
     asked: &mut AddOffsetsToTxnRequest,
 ) -> PermissionResult {
@@ -85,7 +85,7 @@ pub fn add_offsets_to_txn(
 
 /// Authorises a TxnOffsetCommit request, which requires Write permission on the transactional id
 /// and Read on the group. Topics without Read permission are refused individually.
-pub fn txn_offset_commit(
+pub(crate) fn txn_offset_commit(
     check: &mut RuleContext<'_, TxnOffsetCommitResponse>,
     asked: &mut TxnOffsetCommitRequest,
 ) -> PermissionResult {
@@ -102,7 +102,7 @@ pub fn txn_offset_commit(
 }
 
 /// Authorises an EndTxn request, which needs Write permission on the transactional id.
-pub fn end_txn(
+pub(crate) fn end_txn(
     check: &mut RuleContext<'_, EndTxnResponse>,
     asked: &mut EndTxnRequest,
 ) -> PermissionResult {
@@ -113,7 +113,7 @@ pub fn end_txn(
 
 /// Authorises a WriteTxnMarkers request, which needs ClusterAction or Alter on the cluster. Alter
 /// lets an operator abort a hanging transaction (KIP-664).
-pub fn write_txn_markers(
+pub(crate) fn write_txn_markers(
     check: &mut RuleContext<'_, WriteTxnMarkersResponse>,
     _: &mut WriteTxnMarkersRequest,
 ) -> PermissionResult {
@@ -125,7 +125,7 @@ pub fn write_txn_markers(
 
 /// Requires Describe permission on each transactional id, and hides the topics that the principal
 /// may not describe.
-pub fn describe_transactions(
+pub(crate) fn describe_transactions(
     check: &mut RuleContext<'_, DescribeTransactionsResponse>,
     asked: &mut DescribeTransactionsRequest,
 ) -> PermissionResult {
@@ -146,7 +146,7 @@ pub fn describe_transactions(
 
 /// Authorises a ListTransactions request by hiding from its response the transactional ids that the
 /// principal may not describe.
-pub fn list_transactions(
+pub(crate) fn list_transactions(
     check: &mut RuleContext<'_, ListTransactionsResponse>,
     _: &mut ListTransactionsRequest,
 ) -> PermissionResult {

@@ -19,7 +19,7 @@ const SENTENCE: &str = "No Authorizer is configured.";
 impl<S: LogStore> Env<'_, '_, S> {
     /// Handles a request on a node that stores ACLs: answers DescribeAcls, forwards CreateAcls and
     /// DeleteAcls to the controller, and passes any other to its usual handler.
-    pub fn handle_with_acls(&mut self, request: &Request, body: Bytes) -> Handled<S> {
+    pub(crate) fn handle_with_acls(&mut self, request: &Request, body: Bytes) -> Handled<S> {
         let asked = match request.api {
             ApiKey::CreateAcls => ControllerRequest::CreateAcls(request.decode(body)?),
             ApiKey::DeleteAcls => ControllerRequest::DeleteAcls(request.decode(body)?),
@@ -34,7 +34,7 @@ impl<S: LogStore> Env<'_, '_, S> {
 }
 
 /// Responds to an ACL request with `SECURITY_DISABLED`, on a node without an authorizer.
-pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     let error_code = ErrorCode::SecurityDisabled.code();
     Ok(Outcome::Reply(match request.api {
         ApiKey::DescribeAcls => {

@@ -22,7 +22,7 @@ use crate::metadata::{ConfigResource, ConfigResourceType};
 /// The partial results of a request to alter configs, for the resources that this broker handled
 /// itself. They are kept until the controller responds for the other resources.
 #[derive(Clone, Debug, Default)]
-pub struct PendingAlterations(Vec<LocalOutcome>);
+pub(crate) struct PendingAlterations(Vec<LocalOutcome>);
 
 /// The result of altering one resource's configuration, where this node decided it without asking
 /// the controller.
@@ -37,7 +37,11 @@ struct LocalOutcome {
 
 /// Handles IncrementalAlterConfigs: changes logger levels locally and forwards the rest to the
 /// controller.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut asked: IncrementalAlterConfigsRequest = request.decode(body)?;
     let validate_only = asked.validate_only;
     let name =
@@ -100,7 +104,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Handles AlterConfigs, which replaces a resource's whole configuration. Unlike
 /// IncrementalAlterConfigs, it cannot change logger levels.
-pub fn handle_all<S: LogStore>(
+pub(crate) fn handle_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -285,7 +289,7 @@ fn log_level_changes<S: LogStore>(
 
 /// Responds to an AlterConfigs or IncrementalAlterConfigs request once the controller has answered,
 /// adding the results for the resources that this node handled itself.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     PendingAlterations(own): PendingAlterations,
     mut response: ControllerResponse,

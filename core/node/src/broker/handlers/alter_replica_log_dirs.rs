@@ -17,11 +17,15 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, MovePart};
 
 /// An AlterReplicaLogDirs response that waits for shards.
-pub type PendingMoves = super::partial_answer::PartialAnswer<AlterReplicaLogDirsResponse>;
+pub(crate) type PendingMoves = super::partial_answer::PartialAnswer<AlterReplicaLogDirsResponse>;
 
 /// Handles AlterReplicaLogDirs: validates each move of a replica to another log directory, and
 /// passes it to the replica's shard.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: AlterReplicaLogDirsRequest = request.decode(body)?;
     // If a replica is named for two directories, the last one counts.
     let mut moves: BTreeMap<&str, BTreeMap<i32, Result<LogDirId, ErrorCode>>> = BTreeMap::new();
@@ -109,7 +113,7 @@ fn validate_move<S: LogStore>(
 
 /// Adds one shard's results to the AlterReplicaLogDirs response, and responds once all shards have
 /// reported.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingMoves,
     parts: Vec<(usize, Result<(), ErrorCode>)>,

@@ -15,7 +15,11 @@ use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION, SUPPORTED as SU
 use crate::metadata::{MetadataVersion, Published};
 
 /// Handles an ApiVersions request, and records the client's software name and version.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: ApiVersionsRequest = request.decode(body)?;
     let named = |text: &str| {
         text.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -59,7 +63,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Responds to an unsupported version of ApiVersions: at version 0, with an error and the supported
 /// range.
-pub fn refuse_version<S: LogStore>(apis: &[Supported], request: &Request) -> Handled<S> {
+pub(crate) fn refuse_version<S: LogStore>(apis: &[Supported], request: &Request) -> Handled<S> {
     let only = apis
         .iter()
         .filter(|api| api.key == request.api)

@@ -26,7 +26,11 @@ use crate::security::scram::token_hmac;
 const NEVER: i64 = -1;
 
 /// Handles the requests that create, renew, expire or describe delegation tokens.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let principal = request.context.principal.clone();
     let not_allowed = ErrorCode::DelegationTokenRequestNotAllowed;
     let asked = match request.api {
@@ -208,7 +212,7 @@ fn refuse_creation<S: LogStore>(
 }
 
 /// Encodes a CreateDelegationToken response. Versions before 3 omit the requester.
-pub fn created<L>(request: &Request, mut answer: CreateDelegationTokenResponse) -> Frame<L> {
+pub(crate) fn created<L>(request: &Request, mut answer: CreateDelegationTokenResponse) -> Frame<L> {
     if request.version < 3 {
         answer.token_requester_principal_type = Str::default();
         answer.token_requester_principal_name = Str::default();

@@ -16,11 +16,15 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, DeleteRecordsPart};
 
 /// A DeleteRecords response that waits for shards.
-pub type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsResponse>;
+pub(crate) type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsResponse>;
 
 /// Handles DeleteRecords, which advances the log start offsets of partitions that this broker
 /// leads. Internal topics are refused.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DeleteRecordsRequest = request.decode(body)?;
     let mut partial = PendingDeletions::new();
     let mut fan_out = FanOut::over(env.config, env.shards);
@@ -94,7 +98,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 /// Adds one shard's low watermarks to the response, and responds once all are in.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingDeletions,
     parts: Vec<(usize, Result<i64, ErrorCode>)>,

@@ -31,7 +31,11 @@ enum ComponentFilter {
 
 /// Handles DescribeClientQuotas by listing the quotas of the entities that match the request's
 /// filter.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DescribeClientQuotasRequest = request.decode(body)?;
     let response = match filter(&asked.components) {
         Ok(filter) => {

@@ -18,7 +18,11 @@ const CONTROLLERS: i8 = 2;
 
 /// Handles DescribeCluster by listing the brokers, or the controllers if the request came on a
 /// controller listener.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DescribeClusterRequest = request.decode(body)?;
     let image = env.image();
     let is_controller = env.config.is_controller_listener(&request.context.listener);

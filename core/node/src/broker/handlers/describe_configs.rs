@@ -19,6 +19,7 @@ use crate::config::{self, BrokerConfig, ConfigSource, DescribedConfig};
 use crate::controller::names;
 use crate::loggers::{Level, Levels};
 use crate::machine::Effect;
+use crate::metadata::following::Following;
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::metrics::producers::ProducerMeters;
 use crate::partition::api::DescribedLogs;
@@ -38,7 +39,7 @@ const REMOTE_BYTES: &str = "ottla.remote.bytes.v1";
 
 /// A request for partitions' sizes in remote storage, waiting for the shards' reports.
 #[derive(Clone, Debug)]
-pub struct PendingRemoteBytes {
+pub(crate) struct PendingRemoteBytes {
     asked: DescribeConfigsRequest,
     lines: BTreeMap<Uuid, String>,
     waiting: u16,
@@ -48,7 +49,11 @@ pub struct PendingRemoteBytes {
 type ResourceError = (ErrorCode, Option<String>);
 
 /// Handles a DescribeConfigs request.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut asked: DescribeConfigsRequest = request.decode(body)?;
     drop_repeats(&mut asked.resources, resource_key);
     if BrokerHealth::is_asked(&asked) {
@@ -199,7 +204,7 @@ fn resource_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, Str>) {
 }
 
 /// Responds with the configuration of each requested resource, taking logger levels from `levels`.
-pub fn answer<S: LogStore>(
+pub(crate) fn answer<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     asked: &DescribeConfigsRequest,
@@ -274,13 +279,13 @@ fn describe<S: LogStore>(
     match kind {
         Some(ConfigResourceType::Topic) => {
             names::validate(name).map_err(|error| (error.code, error.message.map(String::from)))?;
-            if env.image().topic(name).is_none() {
+            let Some(topic) = env.image().topic(name) else {
                 return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
-            }
-            Ok(config::describe_topic(
-                broker,
-                str_pairs(&set(ConfigResourceType::Topic)),
-            ))
+            };
+            let own = set(ConfigResourceType::Topic);
+            let mut described = config::describe_topic(broker, str_pairs(&own));
+            Following::of(env.image(), topic.id).describe(&mut described);
+            Ok(described)
         }
         Some(ConfigResourceType::Broker) => {
             let id = match name {

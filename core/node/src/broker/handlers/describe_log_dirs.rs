@@ -18,7 +18,7 @@ use crate::partition::api::{DataRequest, DescribedLogs};
 
 /// A DescribeLogDirs request with the logs that shards have reported so far.
 #[derive(Clone, Debug)]
-pub struct PendingLogDirs {
+pub(crate) struct PendingLogDirs {
     /// Partitions by topic; `None` for all.
     wanted: Option<BTreeMap<Str, BTreeSet<i32>>>,
     found: DescribedLogs,
@@ -27,7 +27,11 @@ pub struct PendingLogDirs {
 
 /// Handles DescribeLogDirs by asking every shard to describe its logs. The response waits for all
 /// of them.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DescribeLogDirsRequest = request.decode(body)?;
     let wanted = asked.topics.map(|topics| {
         let mut wanted: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
@@ -63,7 +67,7 @@ pub(super) fn request_log_descriptions<S: LogStore>(env: &mut Env<'_, '_, S>, re
 
 /// Adds one shard's replica logs to a pending DescribeLogDirs response, and responds once all
 /// shards have reported.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     mut partial: PendingLogDirs,

@@ -16,9 +16,13 @@ use crate::partition::api::{ActiveProducer, DataRequest, Part};
 use crate::request::repeats::Mentions;
 
 /// A DescribeProducers response that waits for shards.
-pub type PendingProducers = super::partial_answer::PartialAnswer<DescribeProducersResponse>;
+pub(crate) type PendingProducers = super::partial_answer::PartialAnswer<DescribeProducersResponse>;
 
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut asked: DescribeProducersRequest = request.decode(body)?;
     let mut mentions = Mentions::new();
     for topic in &mut asked.topics {
@@ -70,7 +74,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Adds the active producers that one shard has reported to the DescribeProducers response.
 /// Responds once all shards have reported.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingProducers,
     parts: Vec<(usize, Result<Vec<ActiveProducer>, ErrorCode>)>,

@@ -18,7 +18,11 @@ use crate::metadata::PartitionRegistration;
 
 /// Handles DescribeTopicPartitions. The response is one page of at most
 /// `max.request.partition.size.limit` partitions.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DescribeTopicPartitionsRequest = request.decode(body)?;
     if !has_valid_cursor(&asked) {
         return Ok(Outcome::Reply(

@@ -16,7 +16,11 @@ use crate::request::ApiError;
 
 /// Handles DescribeUserScramCredentials, listing the mechanisms and iteration counts of the named
 /// users, or of all users if none is named.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: DescribeUserScramCredentialsRequest = request.decode(body)?;
     let mut credentials: BTreeMap<&Str, Vec<CredentialInfo>> = BTreeMap::new();
     for ((mechanism, user), credential) in &env.image().scram {

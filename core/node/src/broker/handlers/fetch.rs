@@ -47,11 +47,11 @@ const STORAGE_ERROR_VERSION: i16 = 6;
 const RENEWALS_PER_LAG_TIME: i64 = 4;
 
 /// The readable bytes or the error of watched partitions, each with its index in the session.
-pub type Report = Vec<(usize, Result<Readable, ErrorCode>)>;
+pub(crate) type Report = Vec<(usize, Result<Readable, ErrorCode>)>;
 
 /// A Fetch request that waits for records to become readable, or to be read.
 #[derive(Clone, Debug)]
-pub struct PendingFetch<S: LogStore> {
+pub(crate) struct PendingFetch<S: LogStore> {
     resolved: Resolved,
     reader: Reader,
     min_bytes: u64,
@@ -88,7 +88,11 @@ enum FetchStage {
 }
 
 /// Starts handling a Fetch request from a consumer or a follower, including its fetch session.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: FetchRequest = request.decode(body)?;
     let now = env.cx.now.monotonic;
     let resolved = match env.sessions.resolve(now, &asked, request.version) {
@@ -143,7 +147,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Tells the shards to stop notifying this connection of changes in the partitions that it has
 /// fetched.
-pub fn unwatch<S: LogStore>(env: &mut Env<'_, '_, S>) {
+pub(crate) fn unwatch<S: LogStore>(env: &mut Env<'_, '_, S>) {
     let token = Token {
         connection: env.connection,
         request: 0,
@@ -328,7 +332,7 @@ fn classify_reader<S: LogStore>(
 }
 
 /// Continues a fetch that does not [keep waiting](PendingFetch::keeps_waiting) after `event`.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     fetch: PendingFetch<S>,
@@ -343,7 +347,7 @@ pub fn resume<S: LogStore>(
 impl<S: LogStore> PendingFetch<S> {
     /// Takes a shard's report out of `event`, if it has one. Returns whether the fetch has nothing
     /// else to do about the event.
-    pub fn keeps_waiting(
+    pub(crate) fn keeps_waiting(
         &mut self,
         env: &Env<'_, '_, S>,
         request: &Request,
@@ -441,7 +445,7 @@ impl<S: LogStore> PendingFetch<S> {
 
     /// Returns the time at which the fetch stops waiting for `min_bytes`. Returns `None` until
     /// every shard has reported its readable bytes, and once the records are being read.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         matches!(&self.stage, FetchStage::Watching { unheard } if unheard.is_empty())
             .then(|| self.end_of_wait())
     }

@@ -18,7 +18,11 @@ const SHARE: i8 = 2;
 
 /// Handles a FindCoordinator request, and starts to create the coordinators' internal topic if it
 /// is missing.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: FindCoordinatorRequest = request.decode(body)?;
     let mut missing = None;
     let mut find = |key| find_coordinator(env, request, asked.key_type, key, &mut missing);

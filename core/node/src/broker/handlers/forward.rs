@@ -14,7 +14,11 @@ use crate::broker::request::Request;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 
 /// Decodes a request and forwards it to the controller, or refuses it if it has already timed out.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked = ControllerRequest::decode(request.api, request, body)?;
     if asked.is_late() {
         return resume(request, asked.refusal(ErrorCode::RequestTimedOut));
@@ -24,7 +28,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Passes `asked` to this node's controller state machine. Returns an outcome that suspends the
 /// client's `request` until the controller responds.
-pub fn ask<S: LogStore>(
+pub(crate) fn ask<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     asked: ControllerRequest,
@@ -59,7 +63,7 @@ fn producer_id_response(given: Result<i64, ErrorCode>) -> InitProducerIdResponse
 
 /// Completes a request that was forwarded to the controller, by encoding the controller's response
 /// for the client.
-pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> Handled<S> {
+pub(crate) fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> Handled<S> {
     let frame = match response {
         ControllerResponse::ElectLeaders(mut answer) => {
             if request.version < 1 {

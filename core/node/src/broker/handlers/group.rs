@@ -31,7 +31,7 @@ use crate::request::repeats::{Mentions, drop_repeats};
 /// A group request that waits for its coordinators, with the parts of the response collected so
 /// far.
 #[derive(Clone, Debug)]
-pub enum PendingGroupAnswer {
+pub(crate) enum PendingGroupAnswer {
     /// A request whose response comes whole from one coordinator.
     Whole,
     /// An OffsetCommit, with the partitions that the broker refused itself.
@@ -68,7 +68,11 @@ pub enum PendingGroupAnswer {
 type ByGroup<T> = BTreeMap<Str, VecDeque<T>>;
 
 /// Handles a request of the classic group APIs by sending it to the coordinators of its groups.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let version = request.version;
     match request.api {
         ApiKey::JoinGroup => {
@@ -334,7 +338,7 @@ fn fetch_offsets<S: LogStore>(
 
 /// Continues a waiting group request when a coordinator's response arrives. A request may involve
 /// several coordinators, and the client gets its reply once all have responded.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     mut partial: PendingGroupAnswer,

@@ -24,7 +24,7 @@ use crate::request::ApiError;
 /// The state of a request to describe groups while it waits for their coordinators: the requested
 /// group ids, and the descriptions received so far.
 #[derive(Clone, Debug)]
-pub struct PendingDescriptions {
+pub(crate) struct PendingDescriptions {
     kind: GroupKind,
     asked: Vec<Str>,
     with_operations: bool,
@@ -34,7 +34,7 @@ pub struct PendingDescriptions {
 
 /// Handles ConsumerGroupDescribe, ShareGroupDescribe or StreamsGroupDescribe, as `kind` says, by
 /// asking the groups' coordinators.
-pub fn handle<S: LogStore>(
+pub(crate) fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -94,7 +94,7 @@ pub fn handle<S: LogStore>(
 
 /// Adds the groups that one coordinator has `found` to a waiting group describe request. Responds
 /// once every requested group has a result.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     mut partial: PendingDescriptions,

@@ -26,7 +26,7 @@ const CREATION_WAIT_MS: i32 = 1_000;
 
 /// Validates a ConsumerGroupHeartbeat, ShareGroupHeartbeat or StreamsGroupHeartbeat request, as
 /// `kind` says, and sends it to the group's coordinator.
-pub fn handle<S: LogStore>(
+pub(crate) fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -120,7 +120,7 @@ pub(super) fn fit_to_version(version: i16, response: &mut StreamsGroupHeartbeatR
 
 /// A StreamsGroupHeartbeat response that waits while the controller creates internal topics.
 #[derive(Clone, Debug)]
-pub struct PendingHeartbeat {
+pub(crate) struct PendingHeartbeat {
     answer: StreamsGroupHeartbeatResponse,
     pub until: Instant,
 }
@@ -171,7 +171,7 @@ pub(super) fn create_internal_topics<S: LogStore>(
 /// Responds to a StreamsGroupHeartbeat once the creation of the group's internal topics has been
 /// answered. Topics that could not be created are named in the response's status, which the
 /// application logs.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     mut partial: PendingHeartbeat,
     created: &CreateTopicsResponse,

@@ -26,17 +26,21 @@ use crate::broker::request::Request;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
 
 /// The first version of OffsetCommit and OffsetFetch that names topics by id (KIP-848).
-pub const TOPIC_ID_VERSION: i16 = 10;
+pub(crate) const TOPIC_ID_VERSION: i16 = 10;
 
 /// An offset commit that waits for the group coordinator. It holds the errors of the partitions
 /// that the broker has already refused, to be added to the response.
 #[derive(Clone, Debug)]
-pub struct PendingCommit {
+pub(crate) struct PendingCommit {
     refused: Vec<OffsetCommitResponseTopic>,
 }
 
 /// Handles OffsetCommit: refuses unknown partitions, and sends the rest to the group's coordinator.
-pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn commit<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut asked: OffsetCommitRequest = request.decode(body)?;
     let nothing_asked = asked.topics.is_empty();
     let partial =
@@ -65,7 +69,7 @@ impl PendingCommit {
     /// Removes the partitions that do not exist from an OffsetCommit request. Returns a pending
     /// commit that keeps their errors for the response. `by_id` says that the request names topics
     /// by id; each remaining topic gets both its name and its id.
-    pub fn without_unknown<S: LogStore>(
+    pub(crate) fn without_unknown<S: LogStore>(
         env: &Env<'_, '_, S>,
         by_id: bool,
         asked: &mut OffsetCommitRequest,
@@ -139,7 +143,11 @@ impl PendingCommit {
     }
 
     /// Responds with the coordinator's results merged with the partitions that the broker rejected.
-    pub fn finish<S: LogStore>(self, request: &Request, response: GroupResponse) -> Outcome<S> {
+    pub(crate) fn finish<S: LogStore>(
+        self,
+        request: &Request,
+        response: GroupResponse,
+    ) -> Outcome<S> {
         let response = OffsetCommitResponse {
             topics: self.merged(response),
             ..Default::default()
@@ -150,7 +158,7 @@ impl PendingCommit {
     /// Builds the topics of an OffsetCommit response. Partitions that the broker rejected before
     /// asking the coordinator come first, as in Apache Kafka, followed by the coordinator's results
     /// in `response`.
-    pub fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
+    pub(crate) fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
         let GroupResponse::OffsetCommit(answer) = response else {
             return self.refused;
         };
@@ -170,12 +178,16 @@ impl PendingCommit {
 /// An OffsetDelete request that awaits the coordinator's response. It holds the errors of the
 /// partitions that the broker has already refused, to merge into that response.
 #[derive(Clone, Debug)]
-pub struct DeleteJoin {
+pub(crate) struct DeleteJoin {
     refused: Vec<OffsetDeleteResponseTopic>,
 }
 
 /// Handles OffsetDelete: refuses unknown partitions, and sends the rest to the group's coordinator.
-pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn delete<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut asked: OffsetDeleteRequest = request.decode(body)?;
     let mut partial = DeleteJoin {
         refused: Vec::new(),
@@ -246,7 +258,11 @@ impl DeleteJoin {
     /// Responds to OffsetDelete with the partitions that this broker refused, followed by the
     /// coordinator's results. If the coordinator failed the whole request, its response is sent
     /// unchanged.
-    pub fn finish<S: LogStore>(self, request: &Request, response: GroupResponse) -> Outcome<S> {
+    pub(crate) fn finish<S: LogStore>(
+        self,
+        request: &Request,
+        response: GroupResponse,
+    ) -> Outcome<S> {
         let mut answer = match response {
             GroupResponse::OffsetDelete(answer) => answer,
             _ => OffsetDeleteResponse::default(),
@@ -267,11 +283,11 @@ impl DeleteJoin {
 /// The error results for the unknown topics in an OffsetFetch request. Each is paired with the
 /// index of the requested group whose response it belongs in.
 #[derive(Clone, Debug, Default)]
-pub struct Refused(Vec<(usize, OffsetFetchResponseTopics)>);
+pub(crate) struct Refused(Vec<(usize, OffsetFetchResponseTopics)>);
 
 /// Resolves the topic ids in an OffsetFetch request to names. Topics with an unknown id are removed
 /// from `groups`, and returned as error entries for the response.
-pub fn resolve_fetch<S: LogStore>(
+pub(crate) fn resolve_fetch<S: LogStore>(
     env: &Env<'_, '_, S>,
     version: i16,
     groups: &mut [OffsetFetchRequestGroup],
@@ -311,7 +327,10 @@ pub fn resolve_fetch<S: LogStore>(
 }
 
 /// Fills in the missing topic ids of a response, and drops topics that no longer exist.
-pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchResponseGroup) {
+pub(crate) fn add_topic_ids<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    group: &mut OffsetFetchResponseGroup,
+) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id == Uuid::ZERO {
             topic.topic_id = env
@@ -326,7 +345,7 @@ pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchR
 impl Refused {
     /// Merges the errors for an OffsetFetch request's unknown topics into `groups`, the
     /// coordinators' results. Skips groups that failed as a whole.
-    pub fn put_back(
+    pub(crate) fn put_back(
         self,
         mut groups: Vec<OffsetFetchResponseGroup>,
     ) -> Vec<OffsetFetchResponseGroup> {

@@ -14,7 +14,7 @@ const SENTENCES_MAX: usize = 20;
 /// A request for this broker's health, with the problems collected so far and the number of shards
 /// that have yet to respond.
 #[derive(Clone, Debug)]
-pub struct PendingHealth {
+pub(crate) struct PendingHealth {
     report: BrokerHealth,
     waiting: u16,
 }

@@ -24,7 +24,11 @@ const LISTED: [ConfigResourceType; 5] = [
 
 /// Handles ListConfigResources, which lists the configurable resources of the requested types.
 /// Version 0 lists only client metrics resources.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: ListConfigResourcesRequest = request.decode(body)?;
     let mut response = ListConfigResourcesResponse::default();
     let kinds: Option<Vec<_>> = match asked.resource_types.as_slice() {

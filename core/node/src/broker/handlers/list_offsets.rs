@@ -25,10 +25,14 @@ const CONSUMER: i32 = -1;
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
 /// A ListOffsets response that waits for shards.
-pub type PendingOffsets = super::partial_answer::PartialAnswer<ListOffsetsResponse>;
+pub(crate) type PendingOffsets = super::partial_answer::PartialAnswer<ListOffsetsResponse>;
 
 /// Handles a ListOffsets request by asking the shards that hold its partitions.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: ListOffsetsRequest = request.decode(body)?;
     let mut partial = PendingOffsets::new();
     let isolation = match asked.isolation_level {
@@ -172,7 +176,7 @@ fn check_special_timestamp(asked: &ListOffsetsPartition, version: i16) -> Result
 }
 
 /// Adds one shard's offsets to the response, and responds once all are in.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingOffsets,
     parts: Vec<(usize, Result<ListedOffset, ErrorCode>)>,
@@ -208,7 +212,7 @@ pub fn resume<S: LogStore>(
 }
 
 /// Adds one shard's offset lists to a version 0 response, and responds once all are in.
-pub fn resume_v0<S: LogStore>(
+pub(crate) fn resume_v0<S: LogStore>(
     request: &Request,
     partial: PendingOffsets,
     parts: Vec<(usize, Result<Vec<i64>, ErrorCode>)>,

@@ -1,8 +1,8 @@
 //! Metadata: brokers, topics and partition leaders. Creates topics on demand if so configured.
 
+use crate::trace::{TraceEvent, Traces};
 use bytes::Bytes;
 use ottla_base::time::Instant;
-use ottla_base::trace::{TraceEvent, Traces};
 use ottla_base::tree::BTreeSet;
 use ottla_log::LogStore;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -35,7 +35,7 @@ const LISTENER_VERSION: i16 = 6;
 /// new leaders, which takes about 100 ms. An immediate response would name the lost leader, and the
 /// client would take up to a second to ask again.
 #[derive(Clone, Debug)]
-pub struct PendingMetadata {
+pub(crate) struct PendingMetadata {
     /// The undecoded request body, which is handled again after the wait.
     pub asked: Bytes,
     /// The end of the wait.
@@ -43,13 +43,17 @@ pub struct PendingMetadata {
 }
 
 /// Handles a Metadata request.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     answer(env, request, body, true)
 }
 
 /// Responds to a Metadata request. If `may_wait` is set, the response is delayed when a partition
 /// has lost its leader and is about to get a new one.
-pub fn answer<S: LogStore>(
+pub(crate) fn answer<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -300,7 +304,11 @@ fn topic_error_entry(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> Met
 
 /// Asks the controller to create the internal topic `topic`. The request is not made in the
 /// client's name, so it does not count against the client's controller mutation quota.
-pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
+pub(crate) fn create_internal<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    topic: &str,
+) {
     let RequestContext { listener, host, .. } = request.context.clone();
     auto_create(
         env,
@@ -361,7 +369,7 @@ fn auto_create<S: LogStore>(
 
 /// Reports the topics that [`auto_create`] failed to create to the operator, since no client waits
 /// for the result.
-pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
+pub(crate) fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
     if let (NOBODY, ControllerResponse::CreateTopics(response)) = (request, response) {
         report_creation_failures(traces, response);
     }

@@ -4,7 +4,7 @@
 mod acls;
 mod alter_configs;
 mod alter_replica_log_dirs;
-pub mod api_versions;
+pub(crate) mod api_versions;
 mod delegation_tokens;
 mod delete_records;
 mod describe_client_quotas;
@@ -15,7 +15,7 @@ mod describe_producers;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
 mod ensemble;
-pub mod fetch;
+pub(crate) mod fetch;
 mod find_coordinator;
 mod forward;
 mod group;
@@ -63,7 +63,7 @@ use crate::partition::api::DataResponse;
 
 /// The state of the node and the connection that a handler may use.
 #[derive(Debug)]
-pub struct Env<'a, 'b, S: LogStore> {
+pub(crate) struct Env<'a, 'b, S: LogStore> {
     /// Clocks, storage, effects.
     pub cx: &'a mut Cx<'b, S>,
     /// The connection that the request came on.
@@ -77,7 +77,7 @@ pub struct Env<'a, 'b, S: LogStore> {
     /// The number of shards of this node.
     pub shards: u16,
     /// Whether the client has sent Metadata or DescribeTopicPartitions on this connection.
-    pub has_named_leaders: bool,
+    pub(crate) has_named_leaders: bool,
     /// The fetch sessions of this connection.
     pub sessions: &'a mut FetchSessions,
     /// The connection's client telemetry and software name.
@@ -86,7 +86,7 @@ pub struct Env<'a, 'b, S: LogStore> {
 
 /// The result of a handler: a response, no response, or a wait.
 #[derive(Debug)]
-pub enum Outcome<S: LogStore> {
+pub(crate) enum Outcome<S: LogStore> {
     /// A response to send.
     Reply(Frame<S::Slice>),
     /// A response to another broker, which is exempt from quotas.
@@ -104,7 +104,7 @@ pub enum Outcome<S: LogStore> {
 /// The state of a client's request while it waits for another part of the node, such as a shard or
 /// the controller.
 #[derive(Clone, Debug)]
-pub enum Pending<S: LogStore> {
+pub(crate) enum Pending<S: LogStore> {
     /// A Produce that waits for shards to append.
     Produce(produce::PendingProduce),
     /// A Fetch that waits for bytes to become readable, or to be read.
@@ -151,7 +151,7 @@ pub enum Pending<S: LogStore> {
 
 /// An event that resumes a waiting request.
 #[derive(Debug)]
-pub enum Resume<S: LogStore> {
+pub(crate) enum Resume<S: LogStore> {
     /// A shard's response.
     Shard(ShardId, DataResponse<S>),
     /// A report of the watches that an earlier Fetch has left.
@@ -177,11 +177,11 @@ pub enum Resume<S: LogStore> {
 }
 
 /// A handler's outcome, or a reason to close the connection.
-pub type Handled<S> = Result<Outcome<S>, String>;
+pub(crate) type Handled<S> = Result<Outcome<S>, String>;
 
 impl<S: LogStore> Pending<S> {
     /// Returns the time at which the request must be resumed even without a response, if any.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Fetch(partial) => partial.deadline(),
             Self::Share(waiting) => waiting.deadline(),
@@ -200,13 +200,13 @@ impl<S: LogStore> Env<'_, '_, S> {
     }
 
     /// Returns the newest committed metadata image.
-    pub fn image(&self) -> &MetadataImage {
+    pub(crate) fn image(&self) -> &MetadataImage {
         &self.published.image
     }
 
     /// Returns the token by which the node's other state machines, such as shards, address their
     /// responses to this request.
-    pub fn token(&self, request: &Request) -> Token {
+    pub(crate) fn token(&self, request: &Request) -> Token {
         Token {
             connection: self.connection,
             request: request.id,
@@ -215,13 +215,17 @@ impl<S: LogStore> Env<'_, '_, S> {
 
     /// Derives a random seed from the connection's and the request's ids, for the choices made
     /// while handling the request.
-    pub fn seed(&self, request: &Request) -> u64 {
+    pub(crate) fn seed(&self, request: &Request) -> u64 {
         self.connection.0.rotate_left(32) ^ request.id
     }
 }
 
 /// Passes a request to the handler of its API.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let is_controller = env.config.is_controller_listener(&request.context.listener);
     match request.api {
         ApiKey::Fetch if is_controller => quorum::handle(env, request, body),
@@ -317,7 +321,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 /// Passes an event to the handler of a waiting request.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     pending: Pending<S>,

@@ -14,11 +14,15 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, EpochPart};
 
 /// An OffsetForLeaderEpoch response that waits for shards.
-pub type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpochResponse>;
+pub(crate) type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpochResponse>;
 
 /// Handles OffsetForLeaderEpoch, by asking each partition's shard where the requested leader epoch
 /// ends.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: OffsetForLeaderEpochRequest = request.decode(body)?;
     let mut partial = PendingEpochs::new();
     let mut fan_out = FanOut::over(env.config, env.shards);
@@ -56,7 +60,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 /// Adds one shard's epoch end offsets to the response, and responds once all are in.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingEpochs,
     parts: Vec<(usize, Result<(i32, i64), ErrorCode>)>,

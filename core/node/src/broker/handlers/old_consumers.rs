@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use ottla_log::LogStore;
-use ottla_log::record::{MAGIC_V0, MAGIC_V1, down_convert};
 use ottla_protocol::messages::fetch_response::FetchResponse;
 use ottla_protocol::{ErrorCode, Records};
+use ottla_record::{MAGIC_V0, MAGIC_V1, down_convert};
 
 use super::Env;
 use crate::broker::fetch_sessions::RequestedPartition;
@@ -23,7 +23,7 @@ const WHOLE_VERSION: i16 = 3;
 /// `bytes_max` in total. `slices` supplies the records that are not yet read from the log. Before
 /// Fetch v3, a message over its partition's limit is truncated, so that the consumer reports it as
 /// too large.
-pub fn down_convert_all<S: LogStore>(
+pub(crate) fn down_convert_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     version: i16,
     wanted: &[RequestedPartition],

@@ -13,7 +13,7 @@ use crate::partition::api::DataRequest;
 /// A response that is assembled from the results of several shards. `P` is a part's position in the
 /// response, by default (topic, partition).
 #[derive(Clone, Debug)]
-pub struct PartialAnswer<R, P = (usize, usize)> {
+pub(crate) struct PartialAnswer<R, P = (usize, usize)> {
     /// The response being built.
     pub response: R,
     /// The position of each part in the response.
@@ -24,12 +24,12 @@ pub struct PartialAnswer<R, P = (usize, usize)> {
 /// The position in the response at which each partition's result belongs, for a request that is
 /// split among shards. Shards identify a result by its index in this list.
 #[derive(Clone, Debug)]
-pub struct Places<P>(Vec<P>);
+pub(crate) struct Places<P>(Vec<P>);
 
 impl<P> Places<P> {
     /// Remembers where the next partition's result belongs in the response, and returns the index
     /// that identifies it.
-    pub fn add(&mut self, place: P) -> usize {
+    pub(crate) fn add(&mut self, place: P) -> usize {
         self.0.push(place);
         self.0.len() - 1
     }
@@ -37,7 +37,7 @@ impl<P> Places<P> {
 
 impl<R: Response, P: Copy> PartialAnswer<R, P> {
     /// Creates an empty response, to be filled in as partial results arrive.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             response: R::default(),
             places: Places(Vec::new()),
@@ -48,7 +48,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
     /// Fans a client's request out to the shards that hold its partitions, or responds at once if
     /// there are none. The closure `ask` builds each shard's request. The closure `wait` wraps this
     /// unfinished response so that it can be parked until the shards reply.
-    pub fn ask<S: LogStore, Part>(
+    pub(crate) fn ask<S: LogStore, Part>(
         mut self,
         env: &mut Env<'_, '_, S>,
         request: &Request,
@@ -66,7 +66,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
 
     /// Sends each shard its share of a request, as grouped in `fan_out`. `event` wraps one shard's
     /// share in a message. This response then awaits one reply from each of those shards.
-    pub fn tell<S: LogStore, Part>(
+    pub(crate) fn tell<S: LogStore, Part>(
         &mut self,
         env: &mut Env<'_, '_, S>,
         fan_out: FanOut<'_, Part>,
@@ -81,7 +81,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
     /// Merges one shard's results, `parts`, into a response gathered from several shards. `fill`
     /// writes each result at its position. Replies once every shard has answered; until then,
     /// `wait` wraps `self` as a request that keeps waiting.
-    pub fn answered<S: LogStore, A>(
+    pub(crate) fn answered<S: LogStore, A>(
         mut self,
         request: &Request,
         parts: Vec<(usize, A)>,
@@ -94,7 +94,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
 
     /// Merges one shard's results into the response, and counts that shard as done. `fill` is
     /// called with each result and its position in the response.
-    pub fn fill<A>(&mut self, parts: Vec<(usize, A)>, fill: impl Fn(&mut R, P, A)) {
+    pub(crate) fn fill<A>(&mut self, parts: Vec<(usize, A)>, fill: impl Fn(&mut R, P, A)) {
         for (index, answer) in parts {
             if let Some(place) = self.places.0.get(index) {
                 fill(&mut self.response, *place, answer);
@@ -104,7 +104,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
     }
 
     /// Tells whether every shard has supplied its part of the response.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.waiting == 0
     }
 

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
 use ottla_log::LogStore;
-use ottla_log::record::{BatchHeader, CompressionType, MAGIC_V2, entries};
 use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
@@ -13,6 +12,7 @@ use ottla_protocol::messages::produce_response::{
     ProduceResponse, TopicProduceResponse,
 };
 use ottla_protocol::{ErrorCode, Records, Str, Uuid};
+use ottla_record::{BatchHeader, CompressionType, MAGIC_V2, entries};
 
 use super::partial_answer::PartialAnswer;
 use super::{Env, Handled, Outcome, Pending};
@@ -47,7 +47,7 @@ const ADMIN_CLIENT: &str = "__admin_client";
 /// A Produce response under construction, waiting for results from the shards that own the
 /// request's partitions.
 #[derive(Clone, Debug)]
-pub struct PendingProduce {
+pub(crate) struct PendingProduce {
     partial: PartialAnswer<ProduceResponse>,
     acks: i16,
     /// One item for each part, by its index.
@@ -74,7 +74,11 @@ struct ResponseIndexes {
 
 /// Handles a Produce request: validates each partition's records, and passes them to the shard that
 /// owns the partition.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: ProduceRequest = request.decode(body)?;
     let validated = validate_request(&asked, request.version);
     let producer = validated.as_ref().ok().copied().flatten();
@@ -469,7 +473,7 @@ fn set_partition_error(answer: &mut PartitionProduceResponse, error: ProduceErro
 }
 
 /// Adds one shard's append results to the response, and completes the request once all are in.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     mut pending: PendingProduce,

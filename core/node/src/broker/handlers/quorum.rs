@@ -13,7 +13,11 @@ use crate::quorum::raft::rpc;
 
 /// Decodes a request to the KRaft quorum, passes it to the node's controller state machine, and
 /// waits for the response.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let api = request.api;
     let version = request.version;
     let asked = rpc::Request::decode(api, version, body)
@@ -32,7 +36,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Completes a `request` that was waiting for the Raft quorum, by encoding the quorum's `response`
 /// as its reply.
-pub fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handled<S> {
+pub(crate) fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handled<S> {
     Ok(Outcome::Reply(match response {
         rpc::Response::Vote(answer) => request.respond(&answer, []),
         rpc::Response::BeginQuorumEpoch(answer) => request.respond(&answer, []),

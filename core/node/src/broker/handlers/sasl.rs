@@ -12,7 +12,7 @@ use crate::broker::request::Request;
 
 /// Rejects with `IllegalSaslState` a SaslHandshake or SaslAuthenticate request that arrives outside
 /// a SASL login.
-pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     let error_code = ErrorCode::IllegalSaslState.code();
     Ok(Outcome::Reply(match request.api {
         ApiKey::SaslHandshake => {

@@ -27,7 +27,7 @@ use crate::request::repeats::Mentions;
 
 /// The state of a share group request that waits for shards or coordinators.
 #[derive(Clone, Debug)]
-pub enum Waiting<S: LogStore> {
+pub(crate) enum Waiting<S: LogStore> {
     Delivery(delivery::Delivery<S>),
     Jobs(jobs::Jobs),
     /// Another broker's request to the share coordinators here.
@@ -41,7 +41,7 @@ pub enum Waiting<S: LogStore> {
 impl<S: LogStore> Waiting<S> {
     /// Returns when the waiting share group request must be resumed even without a response, if it
     /// has a deadline.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         if let Self::Delivery(delivery) = self {
             delivery.deadline()
         } else {
@@ -58,7 +58,11 @@ impl<S: LogStore> Waiting<S> {
 
 /// Passes a share group request, such as ShareFetch or one about offsets or state, to the handler
 /// of its API.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     match request.api {
         ApiKey::ShareFetch => Ok(delivery::begin(env, request, &request.decode(body)?)),
         ApiKey::ShareAcknowledge => Ok(delivery::begin(
@@ -89,7 +93,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Continues a waiting share group request with `event`, such as a shard's or coordinator's
 /// response.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     waiting: Waiting<S>,

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use ottla_log::LogStore;
-use ottla_log::record::compression::{DecompressError, DecompressionLimits};
-use ottla_log::record::{CompressionType, Compressors};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
     PushTelemetryResponse,
 };
+use ottla_record::compression::{DecompressError, DecompressionLimits};
+use ottla_record::{CompressionType, Compressors};
 
 use super::{Env, Handled, Outcome};
 use crate::broker::request::Request;
@@ -26,7 +26,7 @@ const ACCEPTED: [CompressionType; 4] = [
 ];
 
 /// Handles a GetTelemetrySubscriptions request.
-pub fn subscriptions<S: LogStore>(
+pub(crate) fn subscriptions<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -60,7 +60,11 @@ pub fn subscriptions<S: LogStore>(
 
 /// Handles a PushTelemetry request: validates the client's metrics, and passes them on if client
 /// telemetry is enabled.
-pub fn push<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn push<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let pushed: PushTelemetryRequest = request.decode(body)?;
     let bytes_max = usize::try_from(env.config.telemetry_max_bytes).unwrap_or(0);
     let compression = CompressionType::from_id(pushed.compression_type.into());

@@ -19,7 +19,7 @@ use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 /// The responses collected so far for a request that was split among transaction coordinators, such
 /// as one that lists or describes transactions.
 #[derive(Clone, Debug)]
-pub struct Gathered {
+pub(crate) struct Gathered {
     /// The undecoded request body, which gives the order of descriptions and the filters of lists.
     body: Bytes,
     answers: Vec<TransactionResponse>,
@@ -28,7 +28,11 @@ pub struct Gathered {
 
 /// Handles a request of the transaction APIs by sending it to the coordinators of its transactional
 /// ids. An InitProducerId without such an id goes to the controller.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let mut gathered = Gathered {
         body: body.clone(),
         answers: Vec::new(),
@@ -66,7 +70,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Adds one transaction coordinator's result to `gathered`. Responds to the client once every
 /// coordinator that was asked has answered.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     mut gathered: Gathered,

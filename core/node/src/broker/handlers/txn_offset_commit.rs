@@ -30,7 +30,11 @@ const ABORTABLE_VERSION: i16 = 4;
 const TOPIC_ID_VERSION: i16 = 6;
 
 /// Handles a TxnOffsetCommit request by passing it to the shard of the group's coordinator.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: TxnOffsetCommitRequest = request.decode(body)?;
     let producer = Producer {
         id: asked.producer_id,
@@ -106,7 +110,7 @@ fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
 
 /// Sends the TxnOffsetCommit response. It combines the group coordinator's `response` with
 /// `partial`, the errors of partitions that the broker rejected beforehand.
-pub fn finish<S: LogStore>(
+pub(crate) fn finish<S: LogStore>(
     request: &Request,
     partial: PendingCommit,
     response: GroupResponse,

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
-use ottla_log::record::{EndTxnMarker, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
@@ -13,6 +12,7 @@ use ottla_protocol::messages::write_txn_markers_response::{
     WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::{EndTxnMarker, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::fan_out::{FanOut, led_here};
@@ -21,7 +21,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::api::{DataRequest, MarkerPart, TxnEnd};
 
 /// A WriteTxnMarkers response that waits for shards.
-pub type PendingMarkers =
+pub(crate) type PendingMarkers =
     super::partial_answer::PartialAnswer<WriteTxnMarkersResponse, (usize, usize, usize)>;
 
 /// The index of each producer, topic and partition in a WriteTxnMarkers response that is being
@@ -101,7 +101,11 @@ fn set_partition_error(
 }
 
 /// Handles a WriteTxnMarkers request by passing each marker to the shard that owns its partition.
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+pub(crate) fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+) -> Handled<S> {
     let asked: WriteTxnMarkersRequest = request.decode(body)?;
     let mut partial = PendingMarkers::new();
     let mut fan_out = FanOut::over(env.config, env.shards);
@@ -192,7 +196,7 @@ fn is_invalid_marker(image: &MetadataImage, marker: &WritableTxnMarker) -> bool 
 
 /// Adds one shard's results to a pending WriteTxnMarkers response, and responds once every shard
 /// has answered.
-pub fn resume<S: LogStore>(
+pub(crate) fn resume<S: LogStore>(
     request: &Request,
     partial: PendingMarkers,
     parts: Vec<(usize, Result<(), ErrorCode>)>,

@@ -22,6 +22,8 @@ pub(in crate::broker) struct PeerFetch {
     pub offset: i64,
     /// The most bytes to fetch; 0 asks only for the replica's offsets.
     pub max_bytes: i32,
+    /// The leader epoch whose end is asked for.
+    pub epoch: Option<i32>,
 }
 
 impl Call for PeerFetch {
@@ -31,7 +33,7 @@ impl Call for PeerFetch {
     const VERSIONS: (i16, i16) = FETCH_VERSIONS;
 
     fn goes_with(&self, other: &Self) -> bool {
-        self.max_bytes == 0 && other.max_bytes == 0 && self.partition != other.partition
+        !self.wants_records() && !other.wants_records() && self.partition != other.partition
     }
 
     fn add_to(&self, request: &mut FetchRequest) {
@@ -40,6 +42,7 @@ impl Call for PeerFetch {
         let partition = FetchPartition {
             partition: self.partition.partition,
             fetch_offset: self.offset,
+            last_fetched_epoch: self.epoch.unwrap_or(-1),
             partition_max_bytes: self.max_bytes,
             ..Default::default()
         };
@@ -56,6 +59,20 @@ impl Call for PeerFetch {
 }
 
 impl PeerFetch {
+    /// Asks where `epoch` ends in the other log. A reader that is beyond any end diverges there.
+    pub(in crate::broker) fn end_of_epoch(partition: TopicIdPartition, epoch: i32) -> Self {
+        Self {
+            partition,
+            offset: i64::MAX,
+            max_bytes: 1,
+            epoch: Some(epoch),
+        }
+    }
+
+    fn wants_records(&self) -> bool {
+        self.max_bytes > 0 && self.epoch.is_none()
+    }
+
     /// Extracts this partition's records and offsets from the response, or its error.
     fn records_in(&self, response: &FetchResponse) -> Result<PeerRecords, ErrorCode> {
         let topics = response
@@ -71,6 +88,7 @@ impl PeerFetch {
         }
 
         let aborted = data.aborted_transactions.iter().flatten();
+        let diverging = &data.diverging_epoch;
         Ok(PeerRecords {
             offset: self.offset,
             records: data.records.bytes().cloned().unwrap_or_default(),
@@ -78,6 +96,8 @@ impl PeerFetch {
                 .map(|aborted| (aborted.producer_id, aborted.first_offset))
                 .collect(),
             high_watermark: data.high_watermark,
+            log_start_offset: data.log_start_offset,
+            epoch_end: (diverging.epoch >= 0).then_some((diverging.epoch, diverging.end_offset)),
             cleaned_offset: data.last_stable_offset,
         })
     }

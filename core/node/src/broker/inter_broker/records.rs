@@ -29,7 +29,7 @@ pub(in crate::broker) struct ProduceCall {
 }
 
 impl ProduceCall {
-    pub const TIMEOUT_MS: i32 = 15_000;
+    pub(crate) const TIMEOUT_MS: i32 = 15_000;
 }
 
 impl Call for ProduceCall {

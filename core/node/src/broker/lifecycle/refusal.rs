@@ -1,7 +1,7 @@
 //! Refused broker registrations: when the reason is logged, and when the broker gives up.
 
+use crate::trace::TraceEvent;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
 use ottla_protocol::ErrorCode;
 

@@ -1,10 +1,9 @@
 //! A broker's requests to the controller, and their timing.
 
+use crate::trace::Traces;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::assign_replicas_to_dirs_request;
 use ottla_protocol::messages::assign_replicas_to_dirs_response::{
     DirectoryData, PartitionData, TopicData,
@@ -13,6 +12,7 @@ use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
+use ottla_record::Compressors;
 
 use super::*;
 use crate::machine::Effects;

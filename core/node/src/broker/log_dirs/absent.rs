@@ -18,7 +18,7 @@ use crate::quorum::{LOST_KEY, is_loss_accepted};
 pub(super) struct MissingReplicas {
     /// The partitions that a directory's checkpoints show to have records, with their topic's id
     /// once the metadata is known.
-    pub checkpointed: BTreeMap<TopicPartition, (Option<Uuid>, LogDirId)>,
+    pub(crate) checkpointed: BTreeMap<TopicPartition, (Option<Uuid>, LogDirId)>,
     /// The paths of `-stray` folders, by topic id and partition.
     pub strays: BTreeMap<(Uuid, i32), String>,
 }
@@ -29,14 +29,14 @@ pub(in crate::broker) struct ReplicaLoss {
     /// The cause of the loss, as a message for the operator.
     pub cause: String,
     /// Whether the operator has declared the records lost.
-    pub is_given_up: bool,
+    pub(crate) is_given_up: bool,
     /// The value of [`LOST_KEY`] that declares the records lost.
     entry: String,
 }
 
 impl ReplicaLoss {
     /// Returns a message that says why the replica is offline, and what the operator can do.
-    pub fn advice(&self, replicas: usize) -> String {
+    pub(crate) fn advice(&self, replicas: usize) -> String {
         // `ottla recover` sees one node, and so cannot know that other replicas are gone too.
         let if_lost = if replicas > 1 {
             "all replicas are gone for good,"

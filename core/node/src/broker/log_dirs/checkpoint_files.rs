@@ -2,7 +2,6 @@
 
 use std::io::IoSlice;
 
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallSet;
 use ottla_base::tree::IntoTree as _;
 use ottla_log::checkpoint::{
@@ -11,6 +10,7 @@ use ottla_log::checkpoint::{
     format_topic_ids,
 };
 use ottla_log::{LogStore, StoreError};
+use ottla_planted::Mutation;
 
 use super::{Directory, LogDirs, PartitionOffsets, ShutdownStage};
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};

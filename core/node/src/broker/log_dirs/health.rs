@@ -1,7 +1,7 @@
 //! Moves a log directory between the states online, full and offline.
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, ShardId};
-use ottla_base::trace::TraceEvent;
 use ottla_log::{LogStore, StoreError, reserve};
 
 use super::{Directory, LogDirState, LogDirs, ShutdownStage};

@@ -1,6 +1,6 @@
 //! Replays and removes the journals that a start finds, before any log is opened.
 
-use ottla_base::trace::TraceEvent;
+use crate::trace::TraceEvent;
 use ottla_log::{LogError, LogStore, StoreError, journal, reserve};
 
 use super::LogDirs;

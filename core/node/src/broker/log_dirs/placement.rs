@@ -38,7 +38,7 @@ impl Checkpoints {
     }
 
     /// Marks a log directory as offline, so that no partition is created in it.
-    pub fn went_offline(&mut self, log_dir: LogDirId) {
+    pub(crate) fn went_offline(&mut self, log_dir: LogDirId) {
         if let Some(directory) = self.directories.get_mut(usize::from(log_dir.0)) {
             *directory = None;
         }
@@ -55,7 +55,7 @@ impl Checkpoints {
     }
 
     /// Returns the directory to which a replica was being moved when the node stopped, if any.
-    pub fn moves_to(&self, partition: &TopicPartition) -> Option<LogDirId> {
+    pub(crate) fn moves_to(&self, partition: &TopicPartition) -> Option<LogDirId> {
         self.moves.get(partition).copied()
     }
 

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
-use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
-use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_log::checkpoint::{OffsetCheckpoint, TOPIC_ID_CHECKPOINT, parse_topic_ids};
 use ottla_log::{LogError, LogStore, StoreError, file_names, log_dir_files};
+use ottla_planted::Mutation;
 use ottla_protocol::Uuid;
 
 use super::{
@@ -227,6 +227,7 @@ impl<S: LogStore> LogDirs<S> {
             log_dirs.probe_free_space(cx, index);
         }
         for (id, replayed) in replays {
+            checkpoints.has_doubts |= !replayed.doubts.is_empty();
             log_dirs.handle_replay_outcome(cx, usize::from(id), replayed);
         }
         Ok((log_dirs, checkpoints))
@@ -236,7 +237,7 @@ impl<S: LogStore> LogDirs<S> {
     /// ones. A replica is stray if the metadata no longer assigns it here, as when its topic was
     /// deleted or recreated while the node was down. The shards remove the folders that the
     /// metadata proves superfluous.
-    pub fn set_strays_aside(
+    pub(crate) fn set_strays_aside(
         &mut self,
         cx: &mut Cx<'_, S>,
         checkpoints: &mut Checkpoints,

@@ -7,9 +7,9 @@ use ottla_base::ids::{LogDirId, TopicIdPartition};
 use ottla_base::tree::BTreeSet;
 use ottla_log::file_names::{self, DirName, LOG_SUFFIX};
 use ottla_log::log_file::LogFile;
-use ottla_log::record::Compressors;
 use ottla_log::{LogStore, partition_metadata};
 use ottla_protocol::Uuid;
+use ottla_record::Compressors;
 
 use super::LogDirs;
 use crate::metadata::recovered::RecoveryOutcome;
@@ -37,7 +37,7 @@ enum Departure {
 
 impl Stray {
     /// Creates the entry of a folder that only an operator may delete.
-    pub fn kept(path: String, log_dir: LogDirId) -> Self {
+    pub(crate) fn kept(path: String, log_dir: LogDirId) -> Self {
         Self {
             path,
             log_dir,
@@ -47,7 +47,7 @@ impl Stray {
 
     /// Tells whether the folder's topic was deleted, or its partition has moved to other brokers
     /// that are all in sync.
-    pub fn is_superfluous(&self, image: &MetadataImage, node_id: i32) -> bool {
+    pub(crate) fn is_superfluous(&self, image: &MetadataImage, node_id: i32) -> bool {
         match self.departure {
             None => false,
             Some(Departure::TopicDeleted) => true,
@@ -67,7 +67,7 @@ impl Stray {
     }
 
     /// Tells whether the node will delete the folder by itself, now or later.
-    pub fn is_explained(&self) -> bool {
+    pub(crate) fn is_explained(&self) -> bool {
         self.departure.is_some()
     }
 }

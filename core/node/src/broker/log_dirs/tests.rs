@@ -1,15 +1,15 @@
 //! The keeper of the log directories: checkpoints on schedule, and a clean stop.
 
+use crate::trace::Traces;
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
-use ottla_log::record::Compressors;
 use ottla_log::reserve::RESERVE_FILE;
 use ottla_log::{LogStore as _, MemoryStore, StoreError};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
+use ottla_record::Compressors;
 
 use crate::broker::log_dirs::{Checkpoints, LogDirState, LogDirs, LogDirsEvent, PartitionOffsets};
 use crate::broker::{Message, ShardEvent};

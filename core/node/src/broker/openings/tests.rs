@@ -2,16 +2,16 @@
 
 use std::io::IoSlice;
 
+use crate::trace::Traces;
 use bytes::Bytes;
 use ottla_base::ids::{ConnectionId, LogDirId, ShardId};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::sim_disk::{SimDisk, Trouble};
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
 use super::*;
 use crate::broker::log_dirs::{LogDirs, LogDirsEvent};
@@ -149,7 +149,7 @@ impl<S: LogStore> World<S> {
         let syncs: Vec<_> = syncs.collect();
         for token in &syncs {
             self.handle(ShardEvent::Synced {
-                token: *token,
+                tokens: vec![*token],
                 outcome: outcome.clone(),
             });
         }
@@ -233,7 +233,7 @@ fn after_a_clean_stop_partitions_are_opened_when_asked_for() {
     world.produce(1, 10);
     world.stop_cleanly();
     world.restart();
-    assert_eq!(world.open(), []);
+    assert!(world.open().is_empty());
     assert_eq!(world.end(1), Ok(1));
     assert_eq!(world.open(), [1]);
     let effects = world.handle(ShardEvent::Tick);
@@ -482,7 +482,7 @@ fn what_could_not_be_created_without_room_is_created_once_there_is_some() {
     disk.trouble(0, Some(Trouble::Full(0)));
     let mut world = World::on(disk, "t", PARTITIONS);
     assert_eq!(world.end(0), Err(ErrorCode::KafkaStorageError));
-    assert_eq!(world.open(), []);
+    assert!(world.open().is_empty());
 
     world.store.trouble(0, None);
     let state = crate::broker::log_dirs::LogDirState::Online;

@@ -9,7 +9,11 @@ use crate::machine::{Chunk, Frame};
 const LENGTH_BYTES: usize = 4;
 
 /// Writes the throttle time into an encoded response, if its version has that field.
-pub fn set_throttle_time<L>(request: &Request, mut frame: Frame<L>, throttle_ms: i32) -> Frame<L> {
+pub(crate) fn set_throttle_time<L>(
+    request: &Request,
+    mut frame: Frame<L>,
+    throttle_ms: i32,
+) -> Frame<L> {
     // Only Fetch responses hold file slices, and a throttled one is empty.
     let [Chunk::Bytes(bytes)] = frame.chunks.as_mut_slice() else {
         return frame;
@@ -25,7 +29,7 @@ pub fn set_throttle_time<L>(request: &Request, mut frame: Frame<L>, throttle_ms:
 }
 
 /// Reads the throttle time of an encoded response, in ms; 0 if it has none.
-pub fn throttle_time<L>(request: &Request, frame: &Frame<L>) -> i32 {
+pub(crate) fn throttle_time<L>(request: &Request, frame: &Frame<L>) -> i32 {
     let [Chunk::Bytes(bytes)] = frame.chunks.as_slice() else {
         return 0;
     };

@@ -10,8 +10,9 @@ mod connections;
 
 use std::sync::Arc;
 
-pub use crate::rate::{Rate, Windows};
-pub use answer::{set_throttle_time, throttle_time};
+pub(crate) use crate::rate::Rate;
+pub use crate::rate::Windows;
+pub(crate) use answer::{set_throttle_time, throttle_time};
 pub use connections::{ConnectionLimits, ConnectionRates};
 use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_base::time::Instant;

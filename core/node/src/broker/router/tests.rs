@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::trace::Traces;
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{CreateTopicsRequest, FetchRequest};
 use ottla_protocol::{Decoder, Encoder, Message as _, Request, encode_request};
+use ottla_record::Compressors;
 
 use super::*;
 use crate::broker::{Node, Peer};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_base::planted::Mutation;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 
 use super::Shard;
 use crate::broker::log_dirs::{LogDirState, LogDirsEvent};
@@ -145,7 +145,7 @@ impl<S: LogStore> Shard<S> {
         // A partition that this broker gave up as its last replica has no leader. Reporting the
         // directory again makes the controller elect one. After a crash the broker is only the last
         // known leader, which counts if its log has survived, or no other replica exists.
-        let was_last = registration.last_known_elr == [me]
+        let was_last = registration.last_known_elr.first() == Some(&me)
             && (self.checkpoints.has(name, id.topic_id) || registration.replicas == [me]);
         let is_stuck = !is_left
             && known == Some(actual)

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
 use ottla_log::LogStore;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::sim_disk::SimDisk;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::metadata::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
 use super::Shard;
 use crate::broker::ShardEvent;
@@ -21,13 +21,13 @@ use crate::machine::{Cx, Effects, Machine as _};
 use crate::metadata::{MetadataImage, Published};
 use crate::partition::api::{DataRequest, Isolation, ProducePart, Reader, WatchPart};
 
-pub const PARTITION: TopicIdPartition = TopicIdPartition {
+pub(crate) const PARTITION: TopicIdPartition = TopicIdPartition {
     topic_id: Uuid([7; 16]),
     partition: 0,
 };
 
 /// Returns the token that tests send requests with: request 1 on connection 1.
-pub fn token() -> Token {
+pub(crate) fn token() -> Token {
     Token {
         connection: ConnectionId(1),
         request: 1,
@@ -35,7 +35,7 @@ pub fn token() -> Token {
 }
 
 /// Returns a consumer that reads uncommitted records too.
-pub fn consumer() -> Reader {
+pub(crate) fn consumer() -> Reader {
     Reader {
         isolation: Isolation::ReadUncommitted,
         replica: None,
@@ -46,7 +46,11 @@ pub fn consumer() -> Reader {
 }
 
 /// Returns the part of a fetch that names no epochs.
-pub fn fetch_part(partition: TopicIdPartition, fetch_offset: i64, max_bytes: i64) -> WatchPart {
+pub(crate) fn fetch_part(
+    partition: TopicIdPartition,
+    fetch_offset: i64,
+    max_bytes: i64,
+) -> WatchPart {
     WatchPart {
         index: 0,
         partition,
@@ -58,26 +62,27 @@ pub fn fetch_part(partition: TopicIdPartition, fetch_offset: i64, max_bytes: i64
     }
 }
 
-/// Returns the test configuration: broker 1, with one shard and one log directory.
-pub fn config() -> Arc<BrokerConfig> {
+/// Returns the test configuration: broker 1, with one shard and one log directory, and no syncs.
+pub(crate) fn config() -> Arc<BrokerConfig> {
     Arc::new(BrokerConfig {
         node_id: 1,
         ottla_shards: 1,
         log_dirs: vec!["data".to_owned()],
         ottla_log_reserve_bytes: 0,
+        ottla_log_sync: "none".to_owned(),
         ..BrokerConfig::default()
     })
 }
 
 /// Builds test metadata in which broker 1 leads all partitions of `topic`, and no other of the
 /// `replicas` is in sync.
-pub fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
+pub(crate) fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
     published_as(PARTITION.topic_id, topic, partitions, replicas)
 }
 
 /// Builds cluster metadata with one topic, for tests. Every partition has the given `replicas`,
 /// with broker 1 as its leader and only in-sync replica.
-pub fn published_as(
+pub(crate) fn published_as(
     topic_id: Uuid,
     topic: &str,
     partitions: i32,
@@ -120,12 +125,15 @@ pub fn published_as(
 
 /// Runs `test` on a shard with a simulated disk, which leads one partition that has these
 /// `replicas` and holds one record.
-pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
+pub(crate) fn with_shard(
+    replicas: &[i32],
+    test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>),
+) {
     with_shard_on(SimDisk::with_directory("data"), replicas, test);
 }
 
 /// Runs `test` like [`with_shard`], on a disk that has the directory `data`.
-pub fn with_shard_on<S: LogStore>(
+pub(crate) fn with_shard_on<S: LogStore>(
     mut disk: S,
     replicas: &[i32],
     test: impl FnOnce(&mut Shard<S>, &mut Cx<'_, S>),
@@ -156,12 +164,12 @@ pub fn with_shard_on<S: LogStore>(
 }
 
 /// Produces one record to the test partition, with `acks=all`.
-pub fn produce<S: LogStore>(shard: &mut Shard<S>, cx: &mut Cx<'_, S>) {
+pub(crate) fn produce<S: LogStore>(shard: &mut Shard<S>, cx: &mut Cx<'_, S>) {
     produce_value(shard, cx, b"job");
 }
 
 /// Produces one record with this value.
-pub fn produce_value<S: LogStore>(shard: &mut Shard<S>, cx: &mut Cx<'_, S>, value: &[u8]) {
+pub(crate) fn produce_value<S: LogStore>(shard: &mut Shard<S>, cx: &mut Cx<'_, S>, value: &[u8]) {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(cx.now.wall, None, Some(value), &[]);
     let parts = vec![ProducePart {

@@ -1,11 +1,11 @@
 //! A shard's problems, which `ottla status`, the console and the metrics all report.
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
-use ottla_base::trace::TraceEvent;
 use ottla_client::health::{DAMAGE, FULL_DISK, NOT_SERVING, STALLED_DISK, STORE};
 use ottla_log::LogStore;
 
-use super::Shard;
+use super::{Shard, folders};
 use crate::broker::log_dirs::LogDirState;
 use crate::broker::openings::name_of;
 use crate::machine::Cx;
@@ -38,7 +38,7 @@ impl<S: LogStore> Shard<S> {
                 && let Some(path) = self.config.log_dirs.get(usize::from(log_dir.0))
             {
                 let sentence = format!(
-                    "The disk of {path} on broker {broker} is full, and takes no writes: see \"Full disks\" in docs/disks.md."
+                    "The disk of {path} on broker {broker} is full, and takes no writes. Make room: enlarge it, delete records or lower a retention. See \"Full disks\" in docs/disks.md."
                 );
                 problems.push((FULL_DISK, sentence));
             }
@@ -56,13 +56,10 @@ impl<S: LogStore> Shard<S> {
         }
 
         for partition in self.partitions() {
-            if let Some(reason) = partition.failure() {
+            if self.has_lost_folder(store, partition) {
+                let reason = folders::gone(partition.log().dir());
                 problems.push(not_serving(partition.name(), &reason));
-            } else if self.has_lost_folder(store, partition) {
-                let reason = format!(
-                    "its folder {} is gone, and with it its records at the next start. Restart the node, which copies the partition if another has it",
-                    partition.log().dir()
-                );
+            } else if let Some(reason) = partition.failure() {
                 problems.push(not_serving(partition.name(), &reason));
             }
 
@@ -76,7 +73,7 @@ impl<S: LogStore> Shard<S> {
 
             for (offsets, has_no_copy) in partition.damaged_offsets() {
                 let outlook = if has_no_copy {
-                    "No replica has a sound copy: see \"Damaged records\" in docs/disks.md."
+                    "No replica has a sound copy: see \"Corrupt records\" in docs/disks.md."
                 } else {
                     "They will be copied from another replica."
                 };
@@ -92,13 +89,12 @@ impl<S: LogStore> Shard<S> {
         problems
     }
 
-    /// Tells whether a replica's folder was deleted by hand. No write notices that, since the files
-    /// are still open.
+    /// Tells whether an idle replica's folder was deleted by hand. Its next write would fail it.
     fn has_lost_folder(&self, store: &S, partition: &Partition<S>) -> bool {
         let log_dir = partition.log_dir();
         // A store without times has none for the log directory either.
         !self.stalled.contains(&log_dir)
-            && store.modified_ms(partition.log().dir()).is_none()
+            && partition.lacks_files(store)
             && self
                 .config
                 .log_dirs

@@ -7,9 +7,9 @@
 use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition, TopicPartition};
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_log::LogStore;
-use ottla_log::record::EndTxnMarker;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::EndTxnMarker;
 
 use super::Shard;
 use super::replicas::address;
@@ -69,6 +69,8 @@ pub(super) enum InternalRequest {
     Repair(TopicIdPartition, i32),
     /// A fetch from this broker, which tells how far its replica is compacted.
     CleanedOffset(TopicIdPartition, i32),
+    /// A fetch from this broker, which tells where a leader epoch ends in its replica.
+    EpochEnd(TopicIdPartition, i32),
 }
 
 /// The location of a partition's leader: a shard of this broker, another broker, or none because
@@ -82,7 +84,7 @@ enum Leader {
 
 impl InternalRequests {
     /// Creates an empty tracker for the requests that `shard` makes on its own behalf.
-    pub fn new(shard: ShardId) -> Self {
+    pub(crate) fn new(shard: ShardId) -> Self {
         Self {
             shard,
             open: BTreeMap::new(),
@@ -91,7 +93,7 @@ impl InternalRequests {
     }
 
     /// Registers an internal request. Returns the token that its response will carry.
-    pub fn begin(&mut self, internal_request: InternalRequest) -> Token {
+    pub(crate) fn begin(&mut self, internal_request: InternalRequest) -> Token {
         self.next += 1;
         self.open.insert(self.next, internal_request);
         Token {
@@ -380,6 +382,9 @@ impl<S: LogStore> Shard<S> {
                         response.ok().map(|peer| peer.cleaned_offset),
                     );
                 }
+            }
+            (InternalRequest::EpochEnd(id, broker), Answer::Peer(response)) => {
+                self.handle_epoch_end(cx, id, broker, response);
             }
             (internal_request, answer) => {
                 debug_assert!(false, "{internal_request:?} was answered with {answer:?}");

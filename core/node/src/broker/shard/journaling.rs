@@ -21,13 +21,14 @@ impl<S: LogStore> Shard<S> {
         append: Option<Append<S>>,
         purpose: SyncPurpose,
     ) {
-        let then = self.register_sync(purpose);
+        let token = self.register_sync(purpose).token;
         self.journal_requests
             .or_default(log_dir)
             .push(JournalRequest {
                 partition,
                 append,
-                then,
+                shard: self.id,
+                token,
             });
     }
 

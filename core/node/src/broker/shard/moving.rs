@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_base::trace::TraceEvent;
 use ottla_log::{LogStore, StoreError};
 use ottla_protocol::ErrorCode;
 

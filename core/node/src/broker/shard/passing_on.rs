@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_client::network::{Failure, Lane, Reply, RequestId, Target};
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ErrorCode, Records};

@@ -35,6 +35,7 @@ impl<S: LogStore> Shard<S> {
                     partition: id,
                     offset,
                     max_bytes: self.config.replica_fetch_max_bytes.max(1),
+                    epoch: None,
                 };
                 self.fetch_from_peer(cx, broker, InternalRequest::Repair(id, broker), fetch);
             }
@@ -111,6 +112,7 @@ impl<S: LogStore> Shard<S> {
                 partition: id,
                 offset,
                 max_bytes: 0,
+                epoch: None,
             };
             self.fetch_from_peer(
                 cx,
@@ -123,7 +125,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Sends a one-off fetch to the replica on `broker`. It fails with `BROKER_NOT_AVAILABLE` if
     /// that broker is unknown or fenced.
-    fn fetch_from_peer(
+    pub(super) fn fetch_from_peer(
         &mut self,
         cx: &mut Cx<'_, S>,
         broker: i32,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
-use ottla_base::trace::TraceEvent;
 use ottla_log::{LogStore, foreign_files, partition_metadata};
 use ottla_protocol::ErrorCode;
 

@@ -100,7 +100,7 @@ impl<S: LogStore> Shard<S> {
 #[cfg(test)]
 mod tests {
     use ottla_base::rng::Rng;
-    use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+    use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
     use super::super::fixture::{PARTITION, token, with_shard};
     use super::*;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_client::network::{Failure, Lane, LinkEffect, LinkEvent, Network, Reply, Target};
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse};
 use ottla_protocol::{ErrorCode, Records};
@@ -380,6 +380,9 @@ impl<S: LogStore> Shard<S> {
             }
         } else {
             let is_new_epoch = partition.become_follower(cx, registration);
+            if registration.leader < 0 && !registration.last_known_elr.is_empty() {
+                self.comparisons.add(id);
+            }
             let source =
                 FetchSource::for_partition(image, registration, self.replicas.bulk.contains(id));
             if partition.is_follower() && (is_new_epoch || was_leader) {

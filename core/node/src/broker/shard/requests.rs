@@ -522,11 +522,12 @@ impl<S: LogStore> Shard<S> {
     /// Starts a partition's sync if one is due. If its disk has failed, refuses the requests that
     /// wait for a sync.
     pub(super) fn flush(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        self.check_folder(cx, id);
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
         partition.bypass_journal(self.moves.is_in_progress(id));
-        if let Some((targets, reached)) = partition.to_sync(cx) {
+        if let Some((targets, reached)) = partition.plan_sync(cx) {
             self.begin_flush(cx, id, targets, reached, SyncPurpose::Flush);
         } else if let Some((append, reached)) = partition.take_journal_append(cx) {
             let log_dir = partition.log_dir();

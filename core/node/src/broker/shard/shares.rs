@@ -11,14 +11,14 @@ mod sessions;
 use std::collections::VecDeque;
 
 use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::{ErrorCode, Str};
 
 pub(super) use self::persister::PendingStateRequest;
-pub use self::sessions::SessionStep;
+pub(crate) use self::sessions::SessionStep;
 use self::sessions::Sessions;
 use super::Shard;
 use super::internal_requests::InternalRequest;

@@ -3,10 +3,10 @@
 #[cfg(test)]
 mod tests;
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::planted::Mutation;
-use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 
 use super::{RESTING_MAX, Shard, SyncPurpose};

@@ -48,7 +48,7 @@ pub(super) struct Tiering<S: LogStore> {
 impl<S: LogStore> Tiering<S> {
     /// Creates one shard's empty tiered storage state. The remote read cache's size is divided
     /// equally among the `shards`.
-    pub fn new(config: &BrokerConfig, shards: u16) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, shards: u16) -> Self {
         Self {
             logs: BTreeMap::new(),
             metadata: MetadataReader::default(),
@@ -63,19 +63,19 @@ impl<S: LogStore> Tiering<S> {
     }
 
     /// Returns when the shard's next periodic tiered storage work or retry is due, if any.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.round_at.into_iter().chain(self.retry_at).min()
     }
 
     /// Iterates over the current error messages of tiered storage. There are at most two: one from
     /// the remote store's last health check, and one from a background job such as an upload.
-    pub fn failures(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &String> {
         self.failed_check.iter().chain(self.jobs.failure())
     }
 
     /// Borrows the state needed to read a partition from tiered storage: the cache and, if loaded,
     /// the partition's list of remote segments.
-    pub fn remote(&mut self, id: TopicIdPartition) -> RemoteReadContext<'_> {
+    pub(crate) fn remote(&mut self, id: TopicIdPartition) -> RemoteReadContext<'_> {
         RemoteReadContext {
             log: self.logs.get(&id).filter(|log| log.is_loaded),
             cache: &mut self.cache,
@@ -83,7 +83,7 @@ impl<S: LogStore> Tiering<S> {
     }
 
     /// Schedules a partition's tiered storage work now, without waiting for the next periodic run.
-    pub fn schedule(&mut self, now: Instant, id: TopicIdPartition) {
+    pub(crate) fn schedule(&mut self, now: Instant, id: TopicIdPartition) {
         self.metadata.wait(id, Waiter::Partition(id));
         self.round_at.get_or_insert(now);
         self.retry_by(now);
@@ -92,7 +92,7 @@ impl<S: LogStore> Tiering<S> {
     /// Records that tiered storage was enabled for partition `id`, and schedules its tiering work.
     /// `metadata_offset` is the last metadata log offset at which tiering was off. Remote segments
     /// from before then are not relied on, since they may be under deletion.
-    pub fn enable(&mut self, now: Instant, id: TopicIdPartition, metadata_offset: i64) {
+    pub(crate) fn enable(&mut self, now: Instant, id: TopicIdPartition, metadata_offset: i64) {
         self.logs.entry(id).or_default().enabled_after = Some(metadata_offset);
         self.schedule(now, id);
     }
@@ -100,7 +100,11 @@ impl<S: LogStore> Tiering<S> {
     /// Updates the shard's tiered storage state for new cluster metadata. If the
     /// `__remote_log_metadata` topic was deleted or recreated, all remote segments and jobs are
     /// forgotten. A change that may affect tiering also brings the next periodic check forward.
-    pub fn metadata_changed(&mut self, now: Instant, Published { image, delta, .. }: &Published) {
+    pub(crate) fn metadata_changed(
+        &mut self,
+        now: Instant,
+        Published { image, delta, .. }: &Published,
+    ) {
         let topic = image
             .topic(METADATA_TOPIC)
             .map(|topic| (topic.id, topic.partitions.size() as i32));
@@ -122,7 +126,7 @@ impl<S: LogStore> Tiering<S> {
     }
 
     /// Drops a closed connection's pending lookups in remote storage.
-    pub fn connection_closed(&mut self, connection: ConnectionId) {
+    pub(crate) fn connection_closed(&mut self, connection: ConnectionId) {
         self.lookups
             .retain(|lookup| lookup.token.connection != connection);
     }

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use ottla_base::ids::{ConnectionId, TopicIdPartition, TopicPartition};
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_log::LogStore;
-use ottla_log::record::BatchHeader;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_record::BatchHeader;
 
 use super::Shard;
 use super::internal_requests::InternalRequest;
@@ -438,8 +438,8 @@ impl Dialect {
 
 #[cfg(test)]
 mod tests {
-    use ottla_log::record::EndTxnMarker;
     use ottla_protocol::Uuid;
+    use ottla_record::EndTxnMarker;
 
     use super::{Producer, TopicIdPartition, TxnEnd, Verifications};
 

@@ -1,9 +1,9 @@
 //! Tells fetches how much they could read, at first and after each change.
 
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 
 use super::Shard;

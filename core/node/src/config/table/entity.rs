@@ -122,7 +122,8 @@ keys! { TOPIC_KEYS: Topic, internal = false;
     "min.cleanable.dirty.ratio" Double = "0.5", UpTo(1.0), Medium, Entity, Honoured;
     /// Age before which a record is not compacted away.
     "min.compaction.lag.ms" Long = "0", AtLeast(0), Medium, Entity, Honoured;
-    /// Replicas that must be in sync for a write with `acks=all` to be accepted.
+    /// Replicas that must be in sync for a write with `acks=all` to be accepted. Unless it is set,
+    /// it is 2 for a topic with three replicas or more.
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, Entity, Honoured;
     /// Whether a new segment takes its whole space at once.
     "preallocate" Boolean = "false", Any, Medium, Entity, Ignored(PREALLOCATE);

@@ -39,7 +39,8 @@ keys! { KEYS: Broker, internal = false;
     "log.cleaner.threads" Int = "1", AtLeast(0), Medium, ClusterWide, Ignored(SHARDS);
     /// What becomes of old records: deleted, compacted by key, both, or neither.
     "log.cleanup.policy" List = "delete", SetOf(&["compact", "delete"]), Medium, ClusterWide, Honoured;
-    /// Directory of the log, when `log.dirs` is absent.
+    /// Directory of the log, when `log.dirs` is absent. Without both it is `./data`, unless Kafka's
+    /// default has a cluster.
     "log.dir" List = "/tmp/kafka-logs", DistinctNonEmpty, High, ReadOnly, Honoured;
     /// How long a broker may fail to report a broken directory before it stops.
     "log.dir.failure.timeout.ms" Long = "30000", AtLeast(1), Low, ReadOnly, Honoured;

@@ -144,25 +144,11 @@ pub(super) fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
 
     let name = name.to_ascii_lowercase();
     let slips_max = if name.len() < 12 { 2 } else { 3 };
-    let slips = |key: &ConfigKey| edit_distance(key.name.as_bytes(), name.as_bytes());
+    let slips = |key: &ConfigKey| strsim::levenshtein(key.name, &name);
     keys(scope)
         .filter(|key| !key.internal)
         .map(|key| (slips(key), key.name))
         .min()
         .filter(|(d, _)| *d <= slips_max)
         .map(|(_, n)| n)
-}
-
-/// Returns the Levenshtein distance between two byte strings.
-fn edit_distance(a: &[u8], b: &[u8]) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, y) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -47,7 +47,7 @@ keys! { KEYS: Broker, internal = false;
     /// How long a partition is idle before it is synced to disk. A synced partition needs no
     /// recovery after a crash.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
-    /// The size of each log directory's journal, with `ottla.log.sync=journal`.
+    /// The size to which each log directory's journal may grow.
     "ottla.log.journal.bytes" Long = "67108864", Between(8_192, 1 << 30), Low, ReadOnly, Honoured;
     /// Log directories (by `directory.id`) and partitions (`orders-1`) whose files are lost for
     /// good. Their replicas start empty. A node that refuses to start prints the value to set.
@@ -59,10 +59,10 @@ keys! { KEYS: Broker, internal = false;
     /// How long a file operation may take before its log directory counts as stalled, and gives up
     /// its leaderships.
     "ottla.log.stall.timeout.ms" Long = "5000", Between(500, 86_400_000), Medium, ReadOnly, Honoured;
-    /// Whether acknowledged records are on disk. `none` relies on replication; `batch` makes
-    /// acknowledgements and readers wait for a sync that concurrent appends share. With `journal`
-    /// all partitions of a log directory share one sync.
-    "ottla.log.sync" String = "none", OneOf(&["none", "batch", "journal"]), Medium, ReadOnly, Honoured;
+    /// How records reach the disk before they are acknowledged. With `journal` all partitions of a
+    /// log directory share one sync, and `batch` syncs each segment. With `none`, as in Apache
+    /// Kafka, a power cut can lose acknowledged records.
+    "ottla.log.sync" String = "journal", OneOf(&["none", "batch", "journal"]), Medium, ReadOnly, Honoured;
     /// Memory for records that are read from tiered storage. The shards have equal shares.
     "ottla.remote.cache.bytes" Long = "268435456", AtLeast(1), Low, ReadOnly, Honoured;
     /// Turns tiered storage on: `s3://BUCKET/PREFIX`, or a directory that all brokers share.

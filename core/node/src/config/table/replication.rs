@@ -11,11 +11,13 @@ keys! { KEYS: Broker, internal = false;
     "auto.leader.rebalance.enable" Boolean = "true", Any, High, ReadOnly, Honoured;
     /// Whether a stopping broker hands its leaderships over first.
     "controlled.shutdown.enable" Boolean = "true", Any, Medium, ReadOnly, Honoured;
-    /// Default number of replicas of a new topic.
+    /// Default number of replicas of a new topic. Unless it is set, a topic follows the cluster, up
+    /// to three replicas.
     "default.replication.factor" Int = "1", Any, Medium, ReadOnly, Honoured;
     /// How often leaderships are compared with the preferred replicas.
     "leader.imbalance.check.interval.seconds" Long = "300", AtLeast(1), High, ReadOnly, Honoured;
-    /// Replicas that must be in sync for a write with `acks=all` to be accepted.
+    /// Replicas that must be in sync for a write with `acks=all` to be accepted. Unless it is set,
+    /// it is 2 for a topic with three replicas or more.
     "min.insync.replicas" Int = "1", AtLeast(1), High, ClusterWide, Honoured;
     /// Threads that move replicas between directories.
     "num.replica.alter.log.dirs.threads" Int = null, Any, High, ReadOnly, Ignored(DIRECTORIES);

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
+use ottla_planted::Mutation;
 use ottla_protocol::Uuid;
 
 use super::report::Cause;
@@ -17,7 +17,7 @@ use crate::metadata::{MetadataRecord, PartitionRegistration, TopicImage};
 /// The most replicas that one broker copies at a time.
 const INCOMING_MAX: usize = 2;
 /// The most records in one step, since they are appended as one batch.
-const RECORDS_MAX: usize = 1_000;
+pub(super) const RECORDS_MAX: usize = 1_000;
 /// The cap on a disk's reserve: its last twentieth, which no move may use.
 const RESERVE_BYTES_MAX: i64 = 1 << 30;
 
@@ -38,12 +38,14 @@ pub(super) struct PlannerInput<'a> {
 #[derive(Default)]
 pub(super) struct Plan {
     pub records: Vec<MetadataRecord>,
+    /// The records that change topics' minimums. They wait for no broker.
+    pub settings: Vec<MetadataRecord>,
     pub brokers: Vec<Broker>,
     /// For each cause, the number of affected partitions, topics or brokers, and the first one's
     /// name.
     pub causes: SmallMap<Cause, (usize, String)>,
     /// The requested replication factors that are not reached yet, by topic id.
-    pub factors: Vec<(Uuid, usize)>,
+    pub(crate) factors: Vec<(Uuid, usize)>,
     pub under_way: usize,
     pub planned: usize,
     pub bytes_left: i64,
@@ -74,14 +76,14 @@ pub(super) struct Broker {
     pub led: usize,
     /// The number of replicas after all moves. `preferred` counts the preferred leaders among them.
     pub replicas: i64,
-    pub preferred: i64,
+    pub(crate) preferred: i64,
     incoming: usize,
     /// Incoming tiered replicas, counted separately once one is stuck, since the remote store may
     /// be the cause.
     incoming_tiered: Option<usize>,
     used_bytes: i64,
     /// The capacity of the broker's disks, in bytes; 0 if it is unknown.
-    pub total_bytes: i64,
+    pub(crate) total_bytes: i64,
 }
 
 /// A partition as the balancer sees it: its current metadata, and a reference to the replicas

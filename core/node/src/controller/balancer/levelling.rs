@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 
 use super::layout::{Broker, Layout};
 use super::planner::FULL_PERCENT;

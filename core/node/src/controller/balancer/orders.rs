@@ -9,6 +9,7 @@ use super::layout::PlannerInput;
 use super::report::Cause;
 use super::{planner, voters};
 use crate::controller::ApiError;
+use crate::metadata::following::Following;
 use crate::metadata::goals::{self, COPIES, ENABLE, LIST_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::quorum::raft::Quorum;
@@ -49,6 +50,11 @@ pub(super) fn apply_command<S: LogStore>(
 
     let message = outcome.map_err(|sentence| ApiError::new(ErrorCode::InvalidRequest, sentence))?;
     let mut records = facts.goals.records(image);
+    if let Order::Replicate(name, _) = order
+        && let Some(topic) = image.topic(name)
+    {
+        records.extend(Following::fix_factor(image, topic.id));
+    }
     if matches!(order, Order::Join(_)) && goals::setting(image, ENABLE).is_none() {
         let is_on = config.confluent_balancer_enable || config.settings.text(ENABLE).is_none();
         records.extend(goals::setting_record(image, ENABLE, &is_on.to_string()));
@@ -178,7 +184,7 @@ fn set_replication_factor(
         .filter(|broker| !goals.removed.contains(&broker.id))
         .count();
     let factor = usize::try_from(factor).unwrap_or(0);
-    let min_isr = cluster.rules(topic).min_isr;
+    let min_isr = cluster.named_min_isr(topic);
 
     if !(1..=brokers).contains(&factor) {
         return Err(format!(

@@ -4,11 +4,12 @@
 
 use std::ops::Range;
 
-use super::layout::{BrokerStatus, Layout, Partition, Plan, PlannerInput};
+use super::layout::{BrokerStatus, Layout, Partition, Plan, PlannerInput, RECORDS_MAX};
 use super::levelling::Counts;
 use super::report::Cause;
 use crate::controller::partition_change::Election;
-use crate::controller::reassignments;
+use crate::controller::{following, reassignments};
+use crate::metadata::following::Following;
 use crate::metadata::goals::{COPIES, is_internal};
 
 /// The disk usage above which replicas are moved away. Their target has to stay well below it, so
@@ -151,14 +152,14 @@ impl Layout<'_> {
             .filter(|broker| broker.standing != BrokerStatus::Leaving)
             .count();
 
-        // An internal topic shrinks with its cluster, as it has grown with it.
+        // A topic shrinks with its cluster, as it has grown with it.
         let is_given_up = standing == BrokerStatus::Leaving
             && !state.isr.contains(&self.plan.brokers[from].id)
             && self.candidate_brokers(at).next().is_none();
-        let shrinks = goals.is_automatic
-            && (factor > staying.max(1) || is_given_up)
-            && is_internal(cluster.image, &topic.name)
-            && staying.min(factor - 1) >= cluster.rules(topic).min_isr;
+        let shrinks = (factor > staying.max(1) || is_given_up)
+            && (Following::of(cluster.image, topic.id).factor
+                || goals.is_automatic && is_internal(cluster.image, &topic.name))
+            && staying.min(factor - 1) >= cluster.named_min_isr(topic);
 
         if state.leader < 0 {
             self.record_cause(Cause::LastReplica, at);
@@ -175,11 +176,17 @@ impl Layout<'_> {
     }
 
     /// Plans which replicas to add or drop so that one topic's `partitions` reach the requested
-    /// replication factor. With automatic balancing on, an internal topic with too few replicas
-    /// gains more even without a request.
+    /// replication factor. A topic that follows the cluster gains replicas without a request, and
+    /// gets the minimum that suits them.
     fn adjust_replication_factor(&mut self, partitions: Range<usize>, counts: &mut Counts) {
         let topic = self.partitions[partitions.start].topic;
         let PlannerInput { cluster, goals, .. } = self.facts;
+        let following = following::of(cluster.image, cluster.config, goals, topic);
+        if following.minimum && self.plan.settings.len() < RECORDS_MAX {
+            let records = following::minimum_records(cluster.image, cluster.config, topic);
+            self.plan.settings.extend(records);
+        }
+
         let ordered = goals
             .factors
             .iter()
@@ -187,7 +194,7 @@ impl Layout<'_> {
             .copied();
         let (least, most) = match ordered {
             Some((_, factor)) => (factor, factor),
-            None if goals.is_automatic && is_internal(cluster.image, &topic.name) => (
+            None if following.factor => (
                 self.plan
                     .brokers
                     .iter()

@@ -61,7 +61,7 @@ impl Cause {
             Self::NoRoom => ("no_room", "No disk has room for {}. Let a node join, or shorten the retention."),
             Self::Offline => ("offline", "There is no leader for {}."),
             Self::FailedDirectory => ("failed_directory",
-                "A log directory with {} has failed, or the replica is damaged. If that lasts, replace the disk or remove the node."),
+                "A replica of {} takes no writes. If its disk is full, make room. If the disk has failed, replace it or remove the node."),
             Self::Stuck => (STUCK_MOVE,
                 "The move of {} makes no progress, so others go first. Its leader or the remote store may be out of reach."),
             Self::Unreachable => (UNREACHABLE,
@@ -108,7 +108,12 @@ pub(super) fn build<S: LogStore>(
     }
 
     let state = match (causes.keys().next(), voter_change) {
-        _ if !plan.records.is_empty() || matches!(voter_change, Ok(Some(_))) => State::Moving,
+        _ if !plan.records.is_empty()
+            || !plan.settings.is_empty()
+            || matches!(voter_change, Ok(Some(_))) =>
+        {
+            State::Moving
+        }
         _ if causes.contains_key(&Cause::Stuck) && !causes.contains_key(&Cause::Copying) => {
             State::Blocked
         }

@@ -37,21 +37,21 @@ pub(in crate::controller) struct DiskUsageTracker {
 /// learnt them by DescribeLogDirs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
-    pub total_bytes: i64,
+    pub(crate) total_bytes: i64,
     pub used_bytes: i64,
     pub replicas: BTreeMap<(Uuid, i32), i64>,
     pub dropped: Vec<(Instant, i64)>,
     pub asked_at: Option<Instant>,
     /// When each replica that is being added has last changed its size.
-    pub grown_at: BTreeMap<(Uuid, i32), Instant>,
+    pub(crate) grown_at: BTreeMap<(Uuid, i32), Instant>,
     pub stuck: BTreeSet<(Uuid, i32)>,
     /// How long the throttle would pause a single new replica after a full fetch.
-    pub throttled_ms: i64,
+    pub(crate) throttled_ms: i64,
     /// Whether the broker has responded since it became active.
-    pub was_reached: bool,
+    pub(crate) was_reached: bool,
     /// Whether the broker is active, but not on the listener that the controller would use.
-    pub lacks_listener: bool,
-    pub silent_since: Option<Instant>,
+    pub(crate) lacks_listener: bool,
+    pub(crate) silent_since: Option<Instant>,
 }
 
 impl Default for DiskUsageTracker {

@@ -10,7 +10,7 @@ use super::harness::{Harness, TOPIC};
 use crate::controller::{ControllerRequest, ControllerResponse};
 
 /// Builds broker 1's request for partition 0, with the current epochs.
-pub fn asked(harness: &Harness, isr: &[i32]) -> AlterPartitionRequest {
+pub(crate) fn asked(harness: &Harness, isr: &[i32]) -> AlterPartitionRequest {
     let partition = harness.partition(0);
     let member = |id: &i32| BrokerState {
         broker_id: *id,
@@ -38,7 +38,7 @@ pub fn asked(harness: &Harness, isr: &[i32]) -> AlterPartitionRequest {
     }
 }
 
-pub fn alter(
+pub(crate) fn alter(
     harness: &mut Harness,
     request: AlterPartitionRequest,
 ) -> (ErrorCode, alter_partition_response::PartitionData) {
@@ -53,7 +53,7 @@ pub fn alter(
 }
 
 /// Broker 1 asks for another ISR.
-pub fn ask_for(
+pub(crate) fn ask_for(
     harness: &mut Harness,
     isr: &[i32],
 ) -> (ErrorCode, alter_partition_response::PartitionData) {

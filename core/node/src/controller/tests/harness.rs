@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
+use ottla_planted::Planted;
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
@@ -23,11 +23,11 @@ use crate::metadata::{
     PartitionRegistration,
 };
 
-pub const TOPIC: Uuid = Uuid::from_u128(1_001);
+pub(crate) const TOPIC: Uuid = Uuid::from_u128(1_001);
 
 /// Everything that was written, committed at once.
 #[derive(Clone, Debug, Default)]
-pub struct Log {
+pub(crate) struct Log {
     pub records: Vec<MetadataRecord>,
     /// Records of each write.
     pub writes: Vec<usize>,
@@ -56,7 +56,7 @@ impl Append<MetadataRecord> for Log {
 
 /// The active controller of a cluster.
 #[derive(Clone, Debug)]
-pub struct Harness {
+pub(crate) struct Harness {
     pub runtime: Runtime<Decisions>,
     pub log: Log,
     pub now: Now,
@@ -65,11 +65,11 @@ pub struct Harness {
 
 impl Harness {
     /// A cluster with eligible leader replicas enabled and no brokers.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with(&[], true)
     }
 
-    pub fn with(settings: &[(&str, &str)], has_elr: bool) -> Self {
+    pub(crate) fn with(settings: &[(&str, &str)], has_elr: bool) -> Self {
         let level = |name: &str, feature_level| {
             FeatureLevelRecord {
                 name: name.into(),
@@ -114,13 +114,13 @@ impl Harness {
     }
 
     /// With `brokers` registered and unfenced.
-    pub fn of(brokers: &[i32]) -> Self {
+    pub(crate) fn of(brokers: &[i32]) -> Self {
         let mut harness = Self::new();
         harness.start(brokers);
         harness
     }
 
-    pub fn start(&mut self, brokers: &[i32]) {
+    pub(crate) fn start(&mut self, brokers: &[i32]) {
         for broker in brokers {
             self.register(&registration(*broker, 1));
             let response = self.beat(*broker, |_| ());
@@ -136,7 +136,7 @@ impl Harness {
     }
 
     /// A new life of a broker begins, after a clean stop.
-    pub fn restart(&mut self, broker: i32, life: u128) {
+    pub(crate) fn restart(&mut self, broker: i32, life: u128) {
         let previous_broker_epoch = self.broker(broker).epoch;
         let request = BrokerRegistrationRequest {
             previous_broker_epoch,
@@ -147,11 +147,11 @@ impl Harness {
     }
 
     /// Another controller takes over.
-    pub fn fail_over(self) -> Self {
+    pub(crate) fn fail_over(self) -> Self {
         Self::loaded(self.config, self.log, self.now)
     }
 
-    pub fn ask(&mut self, request: ControllerRequest) -> ControllerResponse {
+    pub(crate) fn ask(&mut self, request: ControllerRequest) -> ControllerResponse {
         let token = Token {
             connection: ConnectionId(1),
             request: 1,
@@ -162,14 +162,14 @@ impl Harness {
     }
 
     /// Time goes by, in steps of 100 ms.
-    pub fn wait(&mut self, ms: i64) {
+    pub(crate) fn wait(&mut self, ms: i64) {
         for _ in 0..ms / 100 {
             self.now.monotonic = Instant::plus_ms(self.now.monotonic, 100);
             self.runtime.tick(self.now, &mut self.log);
         }
     }
 
-    pub fn register(&mut self, request: &BrokerRegistrationRequest) -> (ErrorCode, i64) {
+    pub(crate) fn register(&mut self, request: &BrokerRegistrationRequest) -> (ErrorCode, i64) {
         match self.ask(ControllerRequest::BrokerRegistration(request.clone())) {
             ControllerResponse::BrokerRegistration(response) => (
                 ErrorCode::from_code(response.error_code).expect("a code"),
@@ -180,7 +180,7 @@ impl Harness {
     }
 
     /// A heartbeat of a broker that has all metadata, but for what `change` says.
-    pub fn beat(
+    pub(crate) fn beat(
         &mut self,
         broker: i32,
         change: impl FnOnce(&mut BrokerHeartbeatRequest),
@@ -199,20 +199,20 @@ impl Harness {
         }
     }
 
-    pub fn image(&self) -> &MetadataImage {
+    pub(crate) fn image(&self) -> &MetadataImage {
         self.runtime.tip().image()
     }
 
-    pub fn broker(&self, id: i32) -> &BrokerRegistration {
+    pub(crate) fn broker(&self, id: i32) -> &BrokerRegistration {
         self.image().broker(id).expect("it is registered")
     }
 
-    pub fn is_fenced(&self, id: i32) -> bool {
+    pub(crate) fn is_fenced(&self, id: i32) -> bool {
         self.broker(id).fenced
     }
 
     /// Something that was written before.
-    pub fn write(&mut self, records: Vec<MetadataRecord>) {
+    pub(crate) fn write(&mut self, records: Vec<MetadataRecord>) {
         let Appended { base_offset, .. } =
             self.log.append(self.now, &records).expect("it is written");
         self.runtime.appended_elsewhere(base_offset, |state| {
@@ -225,7 +225,7 @@ impl Harness {
 
     /// Creates the topic `t`, with one partition for each list of replicas; all of them in sync,
     /// the first leads.
-    pub fn topic(&mut self, partitions: &[&[i32]]) {
+    pub(crate) fn topic(&mut self, partitions: &[&[i32]]) {
         let mut records = vec![
             TopicRecord {
                 name: "t".into(),
@@ -251,7 +251,7 @@ impl Harness {
         self.write(records);
     }
 
-    pub fn set(&mut self, key: &str, value: &str) {
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
         let record = ConfigRecord {
             resource_type: ConfigResourceType::Topic.code(),
             resource_name: "t".into(),
@@ -261,12 +261,12 @@ impl Harness {
         self.write(vec![record.into()]);
     }
 
-    pub fn partition(&self, index: i32) -> &PartitionRegistration {
+    pub(crate) fn partition(&self, index: i32) -> &PartitionRegistration {
         self.image().partition(TOPIC, index).expect("it is there")
     }
 
     /// `leader isr elr` of a partition.
-    pub fn shape(&self, index: i32) -> String {
+    pub(crate) fn shape(&self, index: i32) -> String {
         let partition = self.partition(index);
         format!(
             "{} {:?} {:?}",
@@ -274,7 +274,7 @@ impl Harness {
         )
     }
 
-    pub fn kill(&mut self, broker: i32) {
+    pub(crate) fn kill(&mut self, broker: i32) {
         let response = self.beat(broker, |beat| {
             (beat.want_fence, beat.want_shut_down) = (true, true);
         });
@@ -283,12 +283,12 @@ impl Harness {
 }
 
 /// The one directory of a broker.
-pub fn directory(broker: i32) -> Uuid {
+pub(crate) fn directory(broker: i32) -> Uuid {
     Uuid::from_u128(500_000 + u128::from(broker.unsigned_abs()))
 }
 
 /// Builds the registration of broker `id` in the incarnation `life`.
-pub fn registration(id: i32, life: u128) -> BrokerRegistrationRequest {
+pub(crate) fn registration(id: i32, life: u128) -> BrokerRegistrationRequest {
     let feature = |name: &str, max_supported_version| Feature {
         name: name.into(),
         min_supported_version: if name == "metadata.version" { 7 } else { 0 },

@@ -17,7 +17,7 @@ pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ClassicGroupState {
+pub(crate) enum ClassicGroupState {
     /// No members; offsets may remain.
     Empty,
     /// Waiting for the members to join again.
@@ -32,7 +32,7 @@ pub enum ClassicGroupState {
 
 impl ClassicGroupState {
     /// Returns Kafka's name for the state.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
             Self::PreparingRebalance => "PreparingRebalance",
@@ -50,7 +50,7 @@ pub(super) struct ClassicGroup {
     state: ClassicGroupState,
     previous_state: ClassicGroupState,
     /// The time of the last state change, in ms; −1 when an old record lacks it.
-    pub state_timestamp: Timestamp,
+    pub(crate) state_timestamp: Timestamp,
     pub protocol_type: Option<Str>,
     pub protocol_name: Option<Str>,
     pub generation_id: i32,
@@ -61,20 +61,20 @@ pub(super) struct ClassicGroup {
     /// Members that were given an id and have not come back with it.
     pending_join: BTreeSet<Str>,
     /// Members that have not asked for this generation's assignment.
-    pub pending_sync: BTreeSet<Str>,
+    pub(crate) pending_sync: BTreeSet<Str>,
     /// The topics that the members subscribe to; `None` if unknown.
     subscribed_topics: Option<BTreeSet<Str>>,
     /// A member came during the initial rebalance since its deadline was last extended.
-    pub new_member_added: bool,
+    pub(crate) new_member_added: bool,
     /// The action to take at the join phase's deadline.
-    pub join_phase: JoinTimeoutAction,
+    pub(crate) join_phase: JoinTimeoutAction,
     awaiting_join_count: usize,
     /// How many members support each protocol.
     supported_protocols: BTreeMap<Str, usize>,
 }
 
 impl ClassicGroup {
-    pub fn new(now: Timestamp) -> Self {
+    pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             state: ClassicGroupState::Empty,
             previous_state: ClassicGroupState::Dead,
@@ -96,7 +96,7 @@ impl ClassicGroup {
     }
 
     /// Restores a group from its record, in the state Empty or Stable.
-    pub fn from_record(value: &GroupMetadataValue) -> Self {
+    pub(crate) fn from_record(value: &GroupMetadataValue) -> Self {
         let mut group = Self::new(value.current_state_timestamp);
         group.generation_id = value.generation;
         group.protocol_type = Some(value.protocol_type.clone()).filter(|name| !name.is_empty());
@@ -119,7 +119,7 @@ impl ClassicGroup {
     }
 
     /// Returns the record that stores the group.
-    pub fn to_record(&self) -> GroupMetadataValue {
+    pub(crate) fn to_record(&self) -> GroupMetadataValue {
         GroupMetadataValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             generation: self.generation_id,
@@ -134,22 +134,22 @@ impl ClassicGroup {
         }
     }
 
-    pub fn state(&self) -> ClassicGroupState {
+    pub(crate) fn state(&self) -> ClassicGroupState {
         self.state
     }
 
-    pub fn is(&self, state: ClassicGroupState) -> bool {
+    pub(crate) fn is(&self, state: ClassicGroupState) -> bool {
         self.state == state
     }
 
     /// Tells whether this is the first rebalance of an empty group.
-    pub fn is_initial_rebalance(&self) -> bool {
+    pub(crate) fn is_initial_rebalance(&self) -> bool {
         self.state == ClassicGroupState::PreparingRebalance
             && self.previous_state == ClassicGroupState::Empty
     }
 
     /// Tells whether a rebalance may begin.
-    pub fn can_rebalance(&self) -> bool {
+    pub(crate) fn can_rebalance(&self) -> bool {
         matches!(
             self.state,
             ClassicGroupState::Stable
@@ -158,7 +158,7 @@ impl ClassicGroup {
         )
     }
 
-    pub fn transition_to(&mut self, state: ClassicGroupState, now: Timestamp) {
+    pub(crate) fn transition_to(&mut self, state: ClassicGroupState, now: Timestamp) {
         self.previous_state = self.state;
         self.state = state;
         self.state_timestamp = now;
@@ -166,80 +166,80 @@ impl ClassicGroup {
 
     // ---- members ----
 
-    pub fn members(&self) -> impl Iterator<Item = &ClassicGroupMember> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &ClassicGroupMember> {
         self.members.values()
     }
 
-    pub fn member(&self, member_id: &str) -> Option<&ClassicGroupMember> {
+    pub(crate) fn member(&self, member_id: &str) -> Option<&ClassicGroupMember> {
         self.members.get(member_id)
     }
 
     /// Returns a member for changing, such as its assignment or its waiting SyncGroup request. The
     /// caller must not change its protocols or its waiting JoinGroup request, of which the group
     /// keeps counts.
-    pub fn member_mut(&mut self, member_id: &str) -> Option<&mut ClassicGroupMember> {
+    pub(crate) fn member_mut(&mut self, member_id: &str) -> Option<&mut ClassicGroupMember> {
         self.members.get_mut(member_id)
     }
 
-    pub fn member_ids(&self) -> Vec<Str> {
+    pub(crate) fn member_ids(&self) -> Vec<Str> {
         self.members.keys().cloned().collect()
     }
 
-    pub fn has_member(&self, member_id: &str) -> bool {
+    pub(crate) fn has_member(&self, member_id: &str) -> bool {
         self.members.contains_key(member_id)
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
     /// Returns the current member id of the static member with this `group.instance.id`.
-    pub fn static_member_id(&self, group_instance_id: &str) -> Option<&Str> {
+    pub(crate) fn static_member_id(&self, group_instance_id: &str) -> Option<&Str> {
         self.static_members.get(group_instance_id)
     }
 
-    pub fn is_leader(&self, member_id: &str) -> bool {
+    pub(crate) fn is_leader(&self, member_id: &str) -> bool {
         self.leader_id.as_deref() == Some(member_id)
     }
 
     /// Returns the number of members whose JoinGroup request is waiting for its response.
-    pub fn awaiting_join_count(&self) -> usize {
+    pub(crate) fn awaiting_join_count(&self) -> usize {
         self.awaiting_join_count
     }
 
     /// Returns whether this member id was handed out and has not yet been used to join.
-    pub fn is_pending(&self, member_id: &str) -> bool {
+    pub(crate) fn is_pending(&self, member_id: &str) -> bool {
         self.pending_join.contains(member_id)
     }
 
     /// Returns whether any member id was handed out and has not yet been used to join.
-    pub fn has_pending(&self) -> bool {
+    pub(crate) fn has_pending(&self) -> bool {
         !self.pending_join.is_empty()
     }
 
     /// Returns the member ids that were handed out and have not yet been used to join.
-    pub fn pending_ids(&self) -> Vec<Str> {
+    pub(crate) fn pending_ids(&self) -> Vec<Str> {
         self.pending_join.iter().cloned().collect()
     }
 
     /// Remembers a member id that was handed out with `MEMBER_ID_REQUIRED`.
-    pub fn add_pending(&mut self, member_id: Str) {
+    pub(crate) fn add_pending(&mut self, member_id: Str) {
         self.pending_join.insert(member_id);
     }
 
     /// Tells whether every member has sent its JoinGroup request for this rebalance. That includes
     /// pending members, which were given a member id and must rejoin with it.
-    pub fn has_all_members_joined(&self) -> bool {
+    pub(crate) fn has_all_members_joined(&self) -> bool {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
 
     /// Tells whether every member has sent its SyncGroup request for the current generation.
-    pub fn has_received_sync_from_all(&self) -> bool {
+    pub(crate) fn has_received_sync_from_all(&self) -> bool {
         self.pending_sync.is_empty()
     }
 
     /// Returns the longest rebalance timeout of any member.
-    pub fn rebalance_timeout_ms(&self) -> i32 {
+    pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members
             .values()
             .map(|member| member.rebalance_timeout_ms)
@@ -250,7 +250,7 @@ impl ClassicGroup {
 
     /// Adds a member, whose protocols the caller must have validated. The first member becomes the
     /// group's leader.
-    pub fn insert(&mut self, member: ClassicGroupMember) {
+    pub(crate) fn insert(&mut self, member: ClassicGroupMember) {
         if let Some(instance_id) = &member.group_instance_id {
             self.static_members
                 .insert(instance_id.clone(), member.member_id.clone());
@@ -269,7 +269,7 @@ impl ClassicGroup {
 
     /// Removes a member, or a member id that was handed out but not yet used. The caller must
     /// respond to the returned member's waiting requests.
-    pub fn remove(&mut self, member_id: &str) -> Option<ClassicGroupMember> {
+    pub(crate) fn remove(&mut self, member_id: &str) -> Option<ClassicGroupMember> {
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
             self.subtract_from_counts(member);
@@ -288,7 +288,7 @@ impl ClassicGroup {
 
     /// Replaces a static member's id with a new one. Returns the old member, whose waiting
     /// JoinGroup and SyncGroup requests the caller must refuse.
-    pub fn replace_static_member(
+    pub(crate) fn replace_static_member(
         &mut self,
         group_instance_id: &Str,
         old_member_id: &str,
@@ -316,7 +316,7 @@ impl ClassicGroup {
 
     /// Undoes the replacement of a static member: removes `new_member_id` and reinstates `old`, as
     /// leader if the new member was.
-    pub fn restore_static_member(&mut self, new_member_id: &str, old: ClassicGroupMember) {
+    pub(crate) fn restore_static_member(&mut self, new_member_id: &str, old: ClassicGroupMember) {
         if let Some(new) = self.members.remove(new_member_id) {
             self.subtract_from_counts(&new);
         }
@@ -331,7 +331,7 @@ impl ClassicGroup {
     }
 
     /// Stores the protocols, timeouts and parked request of a member that rejoins.
-    pub fn update_member(
+    pub(crate) fn update_member(
         &mut self,
         member_id: &str,
         protocols: &[JoinGroupRequestProtocol],
@@ -352,14 +352,14 @@ impl ClassicGroup {
     }
 
     /// Takes a member's parked JoinGroup, to answer it.
-    pub fn take_awaiting_join(&mut self, member_id: &str) -> Option<ParkedRequest> {
+    pub(crate) fn take_awaiting_join(&mut self, member_id: &str) -> Option<ParkedRequest> {
         let waiting = self.members.get_mut(member_id)?.awaiting_join.take()?;
         self.awaiting_join_count = self.awaiting_join_count.saturating_sub(1);
         Some(waiting)
     }
 
     /// Takes a member's parked SyncGroup, to answer it.
-    pub fn take_awaiting_sync(&mut self, member_id: &str) -> Option<ParkedRequest> {
+    pub(crate) fn take_awaiting_sync(&mut self, member_id: &str) -> Option<ParkedRequest> {
         self.members.get_mut(member_id)?.awaiting_sync.take()
     }
 
@@ -394,7 +394,7 @@ impl ClassicGroup {
     // ---- checks ----
 
     /// Checks that the member exists and still owns its `group.instance.id`, if it has one.
-    pub fn validate_member(
+    pub(crate) fn validate_member(
         &self,
         member_id: &str,
         group_instance_id: Option<&Str>,
@@ -417,7 +417,7 @@ impl ClassicGroup {
     }
 
     /// Tells whether a member may join: one of its protocols must be supported by all members.
-    pub fn supports_protocols(
+    pub(crate) fn supports_protocols(
         &self,
         protocol_type: &Str,
         protocols: &[JoinGroupRequestProtocol],
@@ -435,7 +435,7 @@ impl ClassicGroup {
 
     /// Makes sure that the group's leader is a member that has rejoined, electing another if
     /// necessary. Returns false if no member has rejoined, or if the group has no leader.
-    pub fn maybe_elect_new_joined_leader(&mut self) -> bool {
+    pub(crate) fn maybe_elect_new_joined_leader(&mut self) -> bool {
         let Some(leader_id) = &self.leader_id else {
             return false;
         };
@@ -453,7 +453,7 @@ impl ClassicGroup {
 
     /// Returns the protocol that most members prefer among those that all support. The leader's
     /// preference breaks a tie.
-    pub fn select_protocol(&self) -> Option<Str> {
+    pub(crate) fn select_protocol(&self) -> Option<Str> {
         let candidates: BTreeSet<&Str> = self
             .supported_protocols
             .iter()
@@ -489,7 +489,7 @@ impl ClassicGroup {
 
     /// Raises the generation id and selects the group's protocol. The group moves to
     /// CompletingRebalance, or to Empty if it has no members.
-    pub fn init_next_generation(&mut self, now: Timestamp) {
+    pub(crate) fn init_next_generation(&mut self, now: Timestamp) {
         self.generation_id = self.generation_id.checked_add(1).unwrap_or(1);
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
@@ -503,7 +503,7 @@ impl ClassicGroup {
     }
 
     /// Returns the member list for the leader's JoinGroup response.
-    pub fn join_response_members(&self) -> Vec<JoinGroupResponseMember> {
+    pub(crate) fn join_response_members(&self) -> Vec<JoinGroupResponseMember> {
         self.members
             .values()
             .map(|member| JoinGroupResponseMember {
@@ -518,18 +518,18 @@ impl ClassicGroup {
 
     /// Tells whether this classic group's members are consumers rather than, say, Connect workers:
     /// its protocol type is `consumer`. This is unrelated to the KIP-848 protocol.
-    pub fn uses_consumer_group_protocol(&self) -> bool {
+    pub(crate) fn uses_consumer_group_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
     /// Returns the topics that the members subscribe to; `None` when not known.
-    pub fn subscribed_topics(&self) -> Option<&BTreeSet<Str>> {
+    pub(crate) fn subscribed_topics(&self) -> Option<&BTreeSet<Str>> {
         self.subscribed_topics.as_ref()
     }
 
     /// Tells whether the group subscribes to `topic`, so that its offsets must be kept. Consumers
     /// whose subscriptions are unknown count as subscribed to every topic.
-    pub fn is_subscribed_to_topic(&self, topic: &Str) -> bool {
+    pub(crate) fn is_subscribed_to_topic(&self, topic: &Str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
             None => self.uses_consumer_group_protocol(),

@@ -1,7 +1,7 @@
 //! The broker's settings for groups.
 
-use ottla_base::planted::Planted;
 use ottla_base::time::Timestamp;
+use ottla_planted::Planted;
 
 use crate::config::BrokerConfig;
 

@@ -32,7 +32,7 @@ pub(super) struct Sweep {
 
 impl GroupCoordinator {
     /// Schedules the deletion of these topics' offsets for the next tick, which is due at once.
-    pub fn topics_deleted(&mut self, now: Instant, topics: impl IntoIterator<Item = Str>) {
+    pub(crate) fn topics_deleted(&mut self, now: Instant, topics: impl IntoIterator<Item = Str>) {
         for topic in topics {
             self.topic_sweep.deleted_topics.insert(topic);
             self.begin_topic_sweep(now);

@@ -21,7 +21,7 @@ const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 /// The API version, client id and host of a JoinGroup request.
-pub struct Client {
+pub(crate) struct Client {
     pub version: i16,
     pub client_id: Str,
     pub client_host: Str,

@@ -39,7 +39,7 @@ pub(super) struct ClassicGroupMember {
     /// The member's assignment; empty until the leader sends one.
     pub assignment: Bytes,
     /// The member's parked SyncGroup.
-    pub awaiting_sync: Option<ParkedRequest>,
+    pub(crate) awaiting_sync: Option<ParkedRequest>,
     /// Whether the member is still in its first join, so it lacks its id and cannot send
     /// heartbeats.
     pub is_new: bool,
@@ -49,7 +49,7 @@ pub(super) struct ClassicGroupMember {
 
 impl ClassicGroupMember {
     /// Restores a member from its group's record.
-    pub fn from_record(
+    pub(crate) fn from_record(
         member: &MemberMetadata,
         protocol_type: &Str,
         protocol: Option<&Str>,
@@ -79,7 +79,7 @@ impl ClassicGroupMember {
 
     /// Builds the member's entry in the group metadata record that is stored in
     /// `__consumer_offsets`. Its subscription is the member's metadata for `protocol`.
-    pub fn to_record(&self, protocol: Option<&Str>) -> MemberMetadata {
+    pub(crate) fn to_record(&self, protocol: Option<&Str>) -> MemberMetadata {
         MemberMetadata {
             member_id: self.member_id.clone(),
             group_instance_id: self.group_instance_id.clone(),
@@ -93,7 +93,7 @@ impl ClassicGroupMember {
     }
 
     /// Returns the member's entry for DescribeGroups, with its metadata for `protocol`.
-    pub fn describe(&self, protocol: Option<&Str>) -> DescribedGroupMember {
+    pub(crate) fn describe(&self, protocol: Option<&Str>) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: self.member_id.clone(),
             group_instance_id: self.group_instance_id.clone(),
@@ -105,7 +105,7 @@ impl ClassicGroupMember {
     }
 
     /// Returns the member's metadata for `protocol`; empty if it does not support it.
-    pub fn metadata(&self, protocol: Option<&Str>) -> Bytes {
+    pub(crate) fn metadata(&self, protocol: Option<&Str>) -> Bytes {
         self.protocols
             .iter()
             .find(|supported| Some(&supported.name) == protocol)
@@ -113,7 +113,7 @@ impl ClassicGroupMember {
     }
 
     /// Returns the distinct names of the member's protocols.
-    pub fn protocol_names(&self) -> BTreeSet<&Str> {
+    pub(crate) fn protocol_names(&self) -> BTreeSet<&Str> {
         self.protocols
             .iter()
             .map(|protocol| &protocol.name)
@@ -121,20 +121,20 @@ impl ClassicGroupMember {
     }
 
     /// Tells whether `protocols` equal the member's stored ones in names, metadata and order.
-    pub fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
+    pub(crate) fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         self.protocols.len() == protocols.len()
             && std::iter::zip(&self.protocols, protocols)
                 .all(|(ours, theirs)| ours.name == theirs.name && ours.metadata == theirs.metadata)
     }
 
     /// Tells whether the member has sent a JoinGroup request that has not been answered yet.
-    pub fn is_awaiting_join(&self) -> bool {
+    pub(crate) fn is_awaiting_join(&self) -> bool {
         self.awaiting_join.is_some()
     }
 
     /// Tells whether the member counts as alive without sending heartbeats. That is so while it
     /// waits for a JoinGroup or SyncGroup response, unless it is a new member.
-    pub fn has_satisfied_heartbeat(&self) -> bool {
+    pub(crate) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 }

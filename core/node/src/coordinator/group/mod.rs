@@ -48,22 +48,22 @@ mod turn;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-pub use classic_group::ClassicGroupState;
+use crate::trace::TraceEvent;
 pub use config::GroupConfig;
 pub(crate) use describe_groups::normalize_filters;
 pub use modern::{GroupKind, ModernGroup};
 use ottla_base::time::{Instant, Now, Timestamp};
-use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::records::group::GroupMetadataValue;
 use ottla_protocol::{ErrorCode, Str};
 pub use record::GroupRecord;
 pub use request::{GroupRequest, GroupResponse};
-pub use share::{
+pub(crate) use share::{
     ShareGroupView, ShareInitialization, SharePartitions, ShareStateChange, ShareTopic, ShareTopics,
 };
 pub use state::GroupState;
-pub use streams::{Layout, StreamsStatus};
+pub use streams::Layout;
+pub(crate) use streams::StreamsStatus;
 
 use self::classic_group::ClassicGroup;
 use self::expiry::Sweep;
@@ -152,7 +152,7 @@ impl GroupCoordinator {
 
     /// Creates a group coordinator with no groups yet. Consumer, share and streams groups use the
     /// settings in `broker` and the cluster metadata in `published`.
-    pub fn in_cluster(
+    pub(crate) fn in_cluster(
         config: GroupConfig,
         broker: BrokerConfig,
         published: Arc<Published>,
@@ -180,13 +180,8 @@ impl GroupCoordinator {
         self.groups.get(group).map(|group| group.state().name())
     }
 
-    /// Replaces the settings, effective from the next request.
-    pub fn set_config(&mut self, config: GroupConfig) {
-        self.config = config;
-    }
-
     /// Replaces the cluster metadata. Each group reacts to it at its next heartbeat.
-    pub fn set_metadata(&mut self, now: Instant, published: &Arc<Published>) {
+    pub(crate) fn set_metadata(&mut self, now: Instant, published: &Arc<Published>) {
         let delta = &published.delta;
         if !delta.topics_created.is_empty()
             || !delta.topics_deleted.is_empty()
@@ -205,7 +200,7 @@ impl GroupCoordinator {
 
     /// Drops all groups from memory once this broker is no longer their coordinator. Returns a
     /// NOT_COORDINATOR response for each request that was still waiting.
-    pub fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {
+    pub(crate) fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {
         let mut replies = Vec::new();
         for (_, mut group) in std::mem::take(&mut self.groups) {
             refuse_parked(&mut group, ErrorCode::NotCoordinator, &mut replies);

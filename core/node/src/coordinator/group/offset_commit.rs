@@ -1,9 +1,9 @@
 //! OffsetCommit: stores a consumer's position.
 
+use crate::trace::TraceEvent;
 use ottla_base::ids::TopicPartition;
-use ottla_base::planted::Mutation;
 use ottla_base::time::Timestamp;
-use ottla_base::trace::TraceEvent;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition,
 };
@@ -21,7 +21,7 @@ use super::{Cx, GroupCoordinator, GroupDecision};
 use crate::coordinator::{Producer, Token};
 
 /// The sender of an OffsetCommit or a TxnOffsetCommit.
-pub struct Committer<'a> {
+pub(crate) struct Committer<'a> {
     pub group_id: &'a Str,
     pub member_id: &'a Str,
     pub instance_id: Option<&'a Str>,
@@ -41,7 +41,7 @@ impl Committer<'_> {
 
     /// Tells whether the sender names no member: an administrator, a consumer without a group, or a
     /// producer from before KIP-447.
-    pub fn is_anonymous(&self) -> bool {
+    pub(crate) fn is_anonymous(&self) -> bool {
         self.epoch < 0 && self.member_id.is_empty() && self.instance_id.is_none()
     }
 }

@@ -23,7 +23,7 @@ const GROUPS_VERSION: i16 = 8;
 const TOP_LEVEL_ERROR_VERSION: i16 = 2;
 
 /// Returns the groups that a request of any version asks for.
-pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRequestGroup> {
+pub(crate) fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRequestGroup> {
     if version >= GROUPS_VERSION {
         return request.groups;
     }
@@ -48,7 +48,7 @@ pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRe
 /// Builds the OffsetFetch response for `version` from the groups' results, in their order. `asked`
 /// is the result of [`groups_of`]. It is needed before version 2, where a group's error is repeated
 /// for each requested partition.
-pub fn response_of(
+pub(crate) fn response_of(
     groups: Vec<OffsetFetchResponseGroup>,
     asked: &[OffsetFetchRequestGroup],
     version: i16,

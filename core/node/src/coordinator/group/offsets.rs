@@ -19,11 +19,11 @@ pub struct OffsetAndMetadata {
     /// When it was committed, in ms.
     pub commit_timestamp: Timestamp,
     /// The expiry time that the client requested, in ms; −1 to use the broker's retention.
-    pub expire_timestamp: Timestamp,
+    pub(crate) expire_timestamp: Timestamp,
     /// The topic's id; zero if unknown.
     pub topic_id: Uuid,
     /// The offset of the commit's record in `__consumer_offsets`.
-    pub record_offset: i64,
+    pub(crate) record_offset: i64,
 }
 
 impl OffsetAndMetadata {

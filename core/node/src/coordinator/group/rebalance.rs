@@ -15,7 +15,7 @@
 //! rebalances again. Heartbeats, syncs and commits of another generation get ILLEGAL_GENERATION.
 
 use bytes::Bytes;
-use ottla_base::planted::Mutation;
+use ottla_planted::Mutation;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::classic_group::ClassicGroupState;
@@ -25,7 +25,7 @@ use super::turn::ClassicGroupContext;
 
 impl ClassicGroupContext<'_> {
     /// Begins a rebalance, or ends the running one's join phase if all members have joined.
-    pub fn rebalance_or_complete_join(&mut self) {
+    pub(crate) fn rebalance_or_complete_join(&mut self) {
         if self.group.can_rebalance() {
             self.prepare_rebalance();
         } else {
@@ -35,7 +35,7 @@ impl ClassicGroupContext<'_> {
 
     /// Starts the join phase, in which all members must rejoin. The first members of an empty group
     /// wait for others (`group.initial.rebalance.delay.ms`, KIP-134).
-    pub fn prepare_rebalance(&mut self) {
+    pub(crate) fn prepare_rebalance(&mut self) {
         if self.group.is(ClassicGroupState::CompletingRebalance) {
             self.propagate_error(ErrorCode::RebalanceInProgress);
         }
@@ -69,7 +69,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Ends the join phase if all members have joined. An initial rebalance waits for its deadline.
-    pub fn maybe_complete_join(&mut self) {
+    pub(crate) fn maybe_complete_join(&mut self) {
         if self.group.is(ClassicGroupState::PreparingRebalance)
             && !self.group.is_initial_rebalance()
             && self.group.has_all_members_joined()
@@ -80,7 +80,7 @@ impl ClassicGroupContext<'_> {
 
     /// Ends the join phase at its deadline, or extends an initial one while new members keep
     /// arriving.
-    pub fn join_deadline_passed(&mut self) {
+    pub(crate) fn join_deadline_passed(&mut self) {
         match std::mem::take(&mut self.group.join_phase) {
             JoinTimeoutAction::Initial {
                 delay_ms,
@@ -101,7 +101,7 @@ impl ClassicGroupContext<'_> {
 
     /// Ends the join phase: removes the dynamic members that have not rejoined, starts the next
     /// generation and responds to every parked JoinGroup.
-    pub fn complete_join(&mut self) {
+    pub(crate) fn complete_join(&mut self) {
         self.timers.cancel(&Timer::Join {
             group: self.id.clone(),
         });
@@ -175,7 +175,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Removes the members that have not sent SyncGroup by the deadline, and rebalances.
-    pub fn sync_deadline_passed(&mut self) {
+    pub(crate) fn sync_deadline_passed(&mut self) {
         let expects_syncs = matches!(
             self.group.state(),
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable
@@ -191,7 +191,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Removes a member whose session expired, or a pending member that did not rejoin.
-    pub fn session_expired(&mut self, member_id: &Str) {
+    pub(crate) fn session_expired(&mut self, member_id: &Str) {
         if self.group.is_pending(member_id) {
             self.group.remove(member_id);
             if self.group.is(ClassicGroupState::PreparingRebalance)
@@ -221,7 +221,7 @@ impl ClassicGroupContext<'_> {
 
     /// Answers each waiting SyncGroup request with the member's assignment. Restarts the member's
     /// session timeout, which was suspended during the wait.
-    pub fn propagate_assignment(&mut self) {
+    pub(crate) fn propagate_assignment(&mut self) {
         for member_id in self.group.member_ids() {
             let Some(waiting) = self.group.take_awaiting_sync(&member_id) else {
                 continue;
@@ -233,7 +233,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Clears all assignments and answers each waiting SyncGroup with `error`.
-    pub fn propagate_error(&mut self, error: ErrorCode) {
+    pub(crate) fn propagate_error(&mut self, error: ErrorCode) {
         for member_id in self.group.member_ids() {
             if let Some(member) = self.group.member_mut(&member_id) {
                 member.assignment = Bytes::new();

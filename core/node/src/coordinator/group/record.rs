@@ -54,7 +54,7 @@ pub enum GroupRecord {
 
 impl GroupRecord {
     /// Creates the record of a committed offset.
-    pub fn offset_commit(
+    pub(crate) fn offset_commit(
         group: &Str,
         topic: &Str,
         partition: i32,
@@ -72,7 +72,7 @@ impl GroupRecord {
     }
 
     /// Creates the tombstone of an offset.
-    pub fn offset_tombstone(group: &Str, topic: &Str, partition: i32) -> Self {
+    pub(crate) fn offset_tombstone(group: &Str, topic: &Str, partition: i32) -> Self {
         let key = OffsetCommitKey {
             group: group.clone(),
             topic: topic.clone(),

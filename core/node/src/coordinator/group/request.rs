@@ -366,7 +366,7 @@ impl GroupResponse {
 
 impl GroupKind {
     /// Builds the error response to a heartbeat of this kind of group.
-    pub fn refuse_heartbeat(self, error: ApiError) -> GroupResponse {
+    pub(crate) fn refuse_heartbeat(self, error: ApiError) -> GroupResponse {
         // A sentence that quotes the request may be too long for a string of the protocol.
         let error_message = error
             .message

@@ -27,18 +27,18 @@ pub struct GroupState {
 impl GroupState {
     /// Tells whether a classic group with this id exists. That includes a simple group, which has
     /// only committed offsets.
-    pub fn has_group(&self, group: &str) -> bool {
+    pub(crate) fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
     /// Tells whether `group` is the id of a consumer (KIP-848), share or streams group, as opposed
     /// to a classic group.
-    pub fn is_other_group(&self, group: &str) -> bool {
+    pub(crate) fn is_other_group(&self, group: &str) -> bool {
         self.modern.contains_key(group)
     }
 
     /// Returns a consumer, share or streams group.
-    pub fn modern_group(&self, group: &str) -> Option<&ModernGroup> {
+    pub(crate) fn modern_group(&self, group: &str) -> Option<&ModernGroup> {
         self.modern.get(group)
     }
 
@@ -49,14 +49,14 @@ impl GroupState {
 
     /// Returns the tombstones that delete `group`, if it is a consumer or streams group without
     /// members. They do not delete its committed offsets.
-    pub fn end_of_empty(&self, group: &str) -> Option<Vec<GroupRecord>> {
+    pub(crate) fn end_of_empty(&self, group: &str) -> Option<Vec<GroupRecord>> {
         let (id, group) = self.modern.get_key_value(group)?;
         (group.kind != GroupKind::Share && group.members.is_empty()).then(|| group.tombstones(id))
     }
 
     /// Returns the latest metadata record stored for a classic group, with its generation, members
     /// and assignments.
-    pub fn group_metadata(&self, group: &str) -> Option<&Arc<GroupMetadataValue>> {
+    pub(crate) fn group_metadata(&self, group: &str) -> Option<&Arc<GroupMetadataValue>> {
         self.groups.get(group)?.as_ref()
     }
 
@@ -70,7 +70,7 @@ impl GroupState {
 
     /// Returns the id of the group, of any kind, that follows `after` in order of name. With
     /// `None`, returns the first.
-    pub fn next_group(&self, after: Option<&Str>) -> Option<&Str> {
+    pub(crate) fn next_group(&self, after: Option<&Str>) -> Option<&Str> {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let classic = self
@@ -93,7 +93,7 @@ impl GroupState {
 
     /// Tells whether the group has an offset commit for this partition in a transaction that has
     /// not ended yet.
-    pub fn has_pending_transactional_offset(
+    pub(crate) fn has_pending_transactional_offset(
         &self,
         group: &str,
         topic: &str,
@@ -123,12 +123,12 @@ impl GroupState {
 
     /// Iterates over the pending offset commits of open transactions, with one collection for each
     /// producer.
-    pub fn transactional_offsets(&self) -> impl Iterator<Item = &Offsets> {
+    pub(crate) fn transactional_offsets(&self) -> impl Iterator<Item = &Offsets> {
         self.transactional.values()
     }
 
     /// Tells whether an open transaction holds offsets of this group.
-    pub fn has_open_transaction(&self, group: &str) -> bool {
+    pub(crate) fn has_open_transaction(&self, group: &str) -> bool {
         self.transactional
             .values()
             .any(|offsets| offsets.of_group(group).is_some())
@@ -171,7 +171,7 @@ impl GroupState {
 
     /// Applies a transaction marker. On commit the producer's pending offsets take effect, except
     /// where a later offset commit exists.
-    pub fn replay_end_marker(&mut self, producer_id: i64, committed: bool) {
+    pub(crate) fn replay_end_marker(&mut self, producer_id: i64, committed: bool) {
         let Some(pending) = self.transactional.get(&producer_id).cloned() else {
             return;
         };

@@ -1,8 +1,8 @@
 //! SyncGroup: the leader's assignment on its way to the members.
 
 use bytes::Bytes;
-use ottla_base::planted::Mutation;
 use ottla_base::tree::BTreeMap;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
 use ottla_protocol::{ErrorCode, Str};

@@ -4,7 +4,7 @@ use ottla_protocol::Str;
 
 /// A timer of the group coordinator; setting it again moves its deadline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timer {
+pub(crate) enum Timer {
     /// A member's session, or a pending member's time to come back with its id.
     Session { group: Str, member: Str },
     /// The end of a group's join phase.

@@ -1,8 +1,8 @@
 //! [`ClassicGroupContext`]: one group during the handling of one event.
 
-use ottla_base::planted::Mutation;
+use crate::trace::TraceEvent;
 use ottla_base::time::Now;
-use ottla_base::trace::TraceEvent;
+use ottla_planted::Mutation;
 use ottla_protocol::Str;
 
 use super::classic_group::{ClassicGroup, ClassicGroupState};
@@ -30,13 +30,13 @@ pub(super) struct ClassicGroupContext<'a> {
 impl ClassicGroupContext<'_> {
     /// Queues the response to the request `token`, to be sent once the records written for this
     /// event are committed.
-    pub fn reply(&mut self, token: Token, response: GroupResponse) {
+    pub(crate) fn reply(&mut self, token: Token, response: GroupResponse) {
         self.decided.replies.push((token, response));
     }
 
     /// Queues a record with the classic group's current generation and members, to be appended to
     /// `__consumer_offsets`.
-    pub fn write_group(&mut self) {
+    pub(crate) fn write_group(&mut self) {
         let mut value = self.group.to_record();
         if self.config.planted.is(Mutation::GenerationNotPersisted) {
             value.generation = 0;
@@ -49,13 +49,13 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Changes the group's state and emits a trace event.
-    pub fn transition_to(&mut self, state: ClassicGroupState) {
+    pub(crate) fn transition_to(&mut self, state: ClassicGroupState) {
         self.group.transition_to(state, self.now.wall);
         self.trace();
     }
 
     /// Emits a trace event with the group's state.
-    pub fn trace(&mut self) {
+    pub(crate) fn trace(&mut self) {
         self.traces.push(TraceEvent::GroupChanged {
             group: self.id.clone(),
             state: Str::from_static(self.group.state().name()),
@@ -65,7 +65,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Restarts a group member's session timeout.
-    pub fn extend_session(&mut self, member_id: &Str) {
+    pub(crate) fn extend_session(&mut self, member_id: &Str) {
         let Some(member) = self.group.member(member_id) else {
             return;
         };
@@ -73,7 +73,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Sets a member's session to expire `timeout_ms` from now.
-    pub fn extend_session_by(&mut self, member_id: &Str, timeout_ms: i32) {
+    pub(crate) fn extend_session_by(&mut self, member_id: &Str, timeout_ms: i32) {
         let timer = Timer::Session {
             group: self.id.clone(),
             member: member_id.clone(),
@@ -83,7 +83,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Cancels a member's session timer.
-    pub fn cancel_session(&mut self, member_id: &Str) {
+    pub(crate) fn cancel_session(&mut self, member_id: &Str) {
         self.timers.cancel(&Timer::Session {
             group: self.id.clone(),
             member: member_id.clone(),
@@ -93,7 +93,7 @@ impl ClassicGroupContext<'_> {
     /// Sets the timer that ends a rebalance's JoinGroup phase to fire in `in_ms`. The argument
     /// `phase` is the action on expiry: completing the join, or possibly waiting longer for new
     /// members.
-    pub fn set_join_deadline(&mut self, phase: JoinTimeoutAction, in_ms: i32) {
+    pub(crate) fn set_join_deadline(&mut self, phase: JoinTimeoutAction, in_ms: i32) {
         self.group.join_phase = phase;
         self.timers.set(
             Timer::Join {
@@ -104,7 +104,7 @@ impl ClassicGroupContext<'_> {
     }
 
     /// Removes a member, and fails its parked JoinGroup with UNKNOWN_MEMBER_ID.
-    pub fn remove_member(&mut self, member_id: &Str) -> Option<ClassicGroupMember> {
+    pub(crate) fn remove_member(&mut self, member_id: &Str) -> Option<ClassicGroupMember> {
         if let Some(waiting) = self.group.take_awaiting_join(member_id) {
             let response = super::join_group::unknown_member_response(waiting.version);
             self.reply(waiting.token, GroupResponse::JoinGroup(response));

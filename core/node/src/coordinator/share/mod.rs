@@ -13,8 +13,9 @@ use ottla_base::time::{Instant, Now};
 use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::ErrorCode;
 
-pub use self::record::ShareRecord;
-pub use self::state::{ShareKey, ShareState, StateBatch, Stored, flattened};
+pub(crate) use self::record::ShareRecord;
+pub use self::state::{ShareKey, StateBatch, Stored};
+pub(crate) use self::state::{ShareState, flattened};
 pub(crate) use self::wire::StateApi;
 use super::{Action, Coordinator, DecideCx, Decision, ReplayAt, Token, map_write_error};
 use crate::config::BrokerConfig;
@@ -22,7 +23,7 @@ use crate::metadata::Published;
 use crate::request::ApiError;
 
 /// The content of one partition of `__share_group_state`.
-pub type ShareStates = RedBlackTreeMapSync<ShareKey, Stored>;
+pub(crate) type ShareStates = RedBlackTreeMapSync<ShareKey, Stored>;
 
 /// A request to the share coordinator to initialise, read, write or delete one share-partition's
 /// state.
@@ -70,7 +71,7 @@ impl StateResponse {
 /// The share coordinator for one partition of `__share_group_state` (KIP-932). It holds only
 /// settings and in-memory state; the share-partitions' stored state is in [`ShareStates`].
 #[derive(Clone, Debug)]
-pub struct ShareCoordinator {
+pub(crate) struct ShareCoordinator {
     /// The cluster metadata, used to check which partitions exist.
     pub published: Arc<Published>,
     updates_per_snapshot: i32,
@@ -85,7 +86,7 @@ pub struct ShareCoordinator {
 type Cx<'a> = DecideCx<'a, ShareStates>;
 
 impl ShareCoordinator {
-    pub fn new(config: &BrokerConfig, published: Arc<Published>) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, published: Arc<Published>) -> Self {
         Self {
             published,
             updates_per_snapshot: config.share_coordinator_snapshot_update_records_per_snapshot,

@@ -14,7 +14,7 @@ use super::{ShareKey, ShareState, StateBatch};
 /// A record of `__share_group_state`: a snapshot of a share-partition's state, an update to it, or
 /// a tombstone that deletes it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ShareRecord {
+pub(crate) struct ShareRecord {
     pub key: ShareKey,
     pub value: Option<ShareValue>,
 }
@@ -99,7 +99,7 @@ impl ShareRecord {
 
     /// Decodes a record of `__share_group_state` from its key and value. A `value` of `None` is a
     /// tombstone.
-    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let key = log::ShareKey::decode(Bytes::copy_from_slice(key))?;
         let value = value
             .map(|value| key.decode_value(Bytes::copy_from_slice(value)))
@@ -128,7 +128,7 @@ impl ShareRecord {
     }
 
     /// Encodes key and value as Apache Kafka 4.3 writes them.
-    pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+    pub(crate) fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let ShareKey {
             partition:
                 TopicIdPartition {

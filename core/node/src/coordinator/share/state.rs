@@ -67,10 +67,10 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
-    pub const AVAILABLE: i8 = 0;
-    pub const ACKNOWLEDGED: i8 = 2;
+    pub(crate) const AVAILABLE: i8 = 0;
+    pub(crate) const ACKNOWLEDGED: i8 = 2;
     pub(crate) const ARCHIVING: i8 = 3;
-    pub const ARCHIVED: i8 = 4;
+    pub(crate) const ARCHIVED: i8 = 4;
 }
 
 /// Converts between the five types of this shape: ours, and those of two records and two messages.
@@ -133,7 +133,7 @@ impl ShareState {
 /// Merges a share partition's state batches into sorted, non-overlapping offset ranges, dropping
 /// everything below `start_offset`. Where batches overlap, the higher delivery count wins, and then
 /// the later delivery state.
-pub fn flattened<'a>(
+pub(crate) fn flattened<'a>(
     batches: impl Iterator<Item = &'a StateBatch>,
     start_offset: i64,
 ) -> Vec<StateBatch> {

@@ -22,18 +22,18 @@ mod tests;
 use std::sync::Arc;
 
 use ottla_base::ids::TopicPartition;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::{ErrorCode, Str};
 
 pub use self::record::TransactionRecord;
-pub use self::request::{
-    AddMode, AddPartitions, PartitionErrors, Step, TransactionRequest, TransactionResponse,
-};
+pub(crate) use self::request::{AddMode, PartitionErrors, TransactionRequest, TransactionResponse};
+pub use self::request::{AddPartitions, Step};
 use self::session::{MarkerRound, ProducerConnection, QueuedRequest, Session};
+pub(crate) use self::state::EPOCH_BUMP_VERSION;
 use self::state::NO_TIMEOUT;
-pub use self::state::{EPOCH_BUMP_VERSION, Transaction, TransactionState, Transactions};
+pub use self::state::{Transaction, TransactionState, Transactions};
 use self::steps::{StepError, Turn};
 use super::timers::Timers;
 use super::{Action, Coordinator, DecideCx, Decision, Producer, ReplayAt, Token, map_write_error};
@@ -52,7 +52,7 @@ type TransactionDecision = Decision<TransactionCoordinator>;
 /// The transaction coordinator for one partition of `__transaction_state`. It holds the state that
 /// is not in the log, such as timers and waiting requests; the rest is in [`Transactions`].
 #[derive(Clone, Debug)]
-pub struct TransactionCoordinator {
+pub(crate) struct TransactionCoordinator {
     /// How long a step waits for the markers of the transaction before it.
     marker_wait_ms: i64,
     id_expiration_ms: i64,
@@ -86,7 +86,7 @@ type AdvanceResult = Result<TransactionDecision, Option<Instant>>;
 impl TransactionCoordinator {
     /// Creates a coordinator for a cluster whose `transaction.version` is `cluster_version`.
     /// `planted` selects deliberate bugs for the simulator.
-    pub fn new(config: &BrokerConfig, cluster_version: i16, planted: Planted) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, cluster_version: i16, planted: Planted) -> Self {
         Self {
             marker_wait_ms: config.add_partitions_to_txn_retry_backoff_max_ms.into(),
             id_expiration_ms: config.transactional_id_expiration_ms.into(),
@@ -101,7 +101,7 @@ impl TransactionCoordinator {
 
     /// Fails all waiting producer requests with `NOT_COORDINATOR` after leadership is lost, and
     /// returns the responses to send.
-    pub fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
+    pub(crate) fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
         let refusals = std::mem::take(&mut self.sessions)
             .into_iter()
             .flat_map(|(id, session)| {

@@ -72,7 +72,7 @@ pub enum AddMode {
 }
 
 /// An outcome for each partition; [`ErrorCode::None`] is success.
-pub type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
+pub(crate) type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
 
 /// The transaction coordinator's response to a `TransactionRequest`.
 #[derive(Clone, Debug)]

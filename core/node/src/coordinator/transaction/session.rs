@@ -14,14 +14,14 @@ use crate::coordinator::{Producer, Token};
 /// requests and the progress of writing its markers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Session {
-    pub speaker: ProducerConnection,
+    pub(crate) speaker: ProducerConnection,
     /// Steps that wait for markers or for a producer id, in the order of their arrival.
     pub waiting: VecDeque<QueuedRequest>,
     pub markers: Option<MarkerRound>,
-    pub spare_producer_id: Option<i64>,
-    pub is_allocating: bool,
+    pub(crate) spare_producer_id: Option<i64>,
+    pub(crate) is_allocating: bool,
     /// The earliest time to retry a failed marker, write or allocation.
-    pub retry_at: Instant,
+    pub(crate) retry_at: Instant,
 }
 
 /// A producer's request that is queued at the transaction coordinator, with its reply token and
@@ -46,7 +46,7 @@ pub(super) struct MarkerRound {
 impl MarkerRound {
     /// Records the partition leaders' results of writing a transaction's commit or abort markers.
     /// The markers that failed are queued to be sent again.
-    pub fn answered(&mut self, errors: PartitionErrors) {
+    pub(crate) fn answered(&mut self, errors: PartitionErrors) {
         for (partition, error) in errors {
             // A partition that knows a newer epoch of the producer has ended this transaction.
             let is_written = matches!(error, ErrorCode::None | ErrorCode::InvalidProducerEpoch);
@@ -73,7 +73,7 @@ pub(super) enum ProducerConnection {
 impl ProducerConnection {
     /// Records the connection on which a transactional producer's request arrived, unless a newer
     /// connection is already known.
-    pub fn heard(&mut self, producer: Producer, connection: ConnectionId) {
+    pub(crate) fn heard(&mut self, producer: Producer, connection: ConnectionId) {
         if !self.is_superseded(producer, connection) {
             *self = Self::Known(producer, connection);
         }
@@ -83,7 +83,7 @@ impl ProducerConnection {
     /// the producer has since used a newer connection. After a coordinator change, the first
     /// attempt on a connection gets a retriable error, since only a producer that is still waiting
     /// will retry.
-    pub fn may_end(
+    pub(crate) fn may_end(
         &mut self,
         producer: Producer,
         connection: ConnectionId,

@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use crate::coordinator::Producer;
 
 /// From this `transaction.version` on, every end of a transaction begins a new epoch (KIP-890).
-pub const EPOCH_BUMP_VERSION: i16 = 2;
+pub(crate) const EPOCH_BUMP_VERSION: i16 = 2;
 /// The last epoch that a producer is given: one more is needed to fence it.
 pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
 /// The timeout of a transaction that an outside coordinator decides (KIP-939).

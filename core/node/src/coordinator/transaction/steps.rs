@@ -1,8 +1,8 @@
 //! The rules for a producer's steps: InitProducerId, AddPartitionsToTxn and EndTxn.
 
 use ottla_base::ids::ConnectionId;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::time::Timestamp;
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::session::Session;
@@ -19,7 +19,7 @@ pub(super) struct Turn<'a> {
     pub session: &'a mut Session,
     pub now: Timestamp,
     /// The cluster's `transaction.version`.
-    pub cluster_version: i16,
+    pub(crate) cluster_version: i16,
     pub first_producer_id: i64,
     pub planted: Planted,
 }
@@ -48,7 +48,7 @@ impl Turn<'_> {
     /// Handles a producer's InitProducerId, AddPartitionsToTxn or EndTxn. On success, returns the
     /// response and any new transaction state to persist. Otherwise says why the request is refused
     /// or must wait.
-    pub fn take(&mut self, step: &Step, connection: ConnectionId) -> StepResult {
+    pub(crate) fn take(&mut self, step: &Step, connection: ConnectionId) -> StepResult {
         match *step {
             Step::Init {
                 timeout_ms,
@@ -70,7 +70,7 @@ impl Turn<'_> {
 
     /// Tells whether the request `step` comes from an older epoch of the transaction's producer id.
     /// Such a request can never become valid.
-    pub fn is_outdated(&self, step: &Step) -> bool {
+    pub(crate) fn is_outdated(&self, step: &Step) -> bool {
         let producer = match step {
             Step::Init { current, .. } => *current,
             Step::Add(AddPartitions { producer, .. }) | Step::End { producer, .. } => {
@@ -224,7 +224,7 @@ impl Turn<'_> {
 
     /// Returns the state that aborts the open transaction `known` and fences its producer. That
     /// state is `PrepareAbort`, with a bumped producer epoch.
-    pub fn fence(&mut self, known: &Transaction) -> Result<Transaction, StepError> {
+    pub(crate) fn fence(&mut self, known: &Transaction) -> Result<Transaction, StepError> {
         if self.cluster_version >= EPOCH_BUMP_VERSION {
             return self.prepare(known, false, EPOCH_BUMP_VERSION);
         }

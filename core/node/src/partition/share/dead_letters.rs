@@ -3,9 +3,9 @@
 use std::task::Poll;
 
 use bytes::Bytes;
-use ottla_log::record::{self, BatchBuilder, BatchOptions, Record, estimate_size_upper_bound};
 use ottla_log::{FetchIsolation, LogError, LogStore};
 use ottla_protocol::ErrorCode;
+use ottla_record::{BatchBuilder, BatchOptions, Record, estimate_size_upper_bound};
 
 use super::in_flight::{DeadLetterCause, InFlight};
 use crate::effect::Cx;
@@ -22,7 +22,7 @@ const READS_MAX: usize = 64;
 pub(crate) struct DeadLetterFormat<'a> {
     pub group: &'a str,
     pub delivery_count_limit: i32,
-    pub copies_records: bool,
+    pub(crate) copies_records: bool,
     /// `max.message.bytes` of the dead-letter topic.
     pub bytes_max: usize,
 }
@@ -59,7 +59,7 @@ impl<S: LogStore> Partition<S> {
                         Poll::Ready(read) => read
                             .ok()
                             .flatten()
-                            .and_then(|read| record::batches(&read.bytes).next()?.ok()),
+                            .and_then(|read| ottla_record::batches(&read.bytes).next()?.ok()),
                         Poll::Pending if offsets.is_empty() => {
                             return Err(ErrorCode::OffsetNotAvailable);
                         }
@@ -130,7 +130,7 @@ impl<S: LogStore> Partition<S> {
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         offset: i64,
-    ) -> Result<Option<record::Batch>, LogError> {
+    ) -> Result<Option<ottla_record::Batch>, LogError> {
         let read = match self
             .log
             .read(cx.store, offset, 1, FetchIsolation::LogEnd, true, None)
@@ -142,6 +142,6 @@ impl<S: LogStore> Partition<S> {
             .records
             .map(|slice| cx.store.read_slice(&slice))
             .transpose()?;
-        Ok(bytes.and_then(|bytes| record::batches(&bytes).next()?.ok()))
+        Ok(bytes.and_then(|bytes| ottla_record::batches(&bytes).next()?.ok()))
     }
 }

@@ -15,7 +15,7 @@ use crate::request::ApiError;
 /// Changes take effect at once and are marked; [`InFlight::take_changes`] hands them to the share
 /// coordinator, and the window moves on when [`InFlight::saved`] says that it has them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InFlight {
+pub(crate) struct InFlight {
     start_offset: i64,
     runs: Vec<Run>,
     /// Whether the share coordinator has yet to learn the start offset.
@@ -56,12 +56,12 @@ pub(super) enum DeadLetterCause {
 }
 
 /// Ascending ranges of offsets, each with the member's acknowledgement type.
-pub type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
+pub(crate) type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
 
 impl InFlight {
     /// Restores a share-partition's in-flight records from the `state` saved by the share
     /// coordinator. If `state` has no start offset yet, delivery starts at `reset_offset`.
-    pub fn new(state: &ShareState, reset_offset: i64) -> Self {
+    pub(crate) fn new(state: &ShareState, reset_offset: i64) -> Self {
         let is_new = state.start_offset < 0;
         let start_offset = if is_new {
             reset_offset
@@ -159,7 +159,7 @@ impl InFlight {
     }
 
     /// Applies all of a member's acknowledgements, or none if one is invalid.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         now: Instant,
         config: &ShareGroupConfig,
@@ -235,7 +235,7 @@ impl InFlight {
 
     /// Releases the acquired records whose acquisition lock has ended. `has_ended` decides that
     /// from the member that holds the lock and the lock's deadline.
-    pub fn release(
+    pub(crate) fn release(
         &mut self,
         config: &ShareGroupConfig,
         has_ended: impl Fn(&Str, Instant) -> bool,
@@ -283,7 +283,7 @@ impl InFlight {
 
     /// Returns the earliest time at which a share consumer's acquisition lock on a record expires,
     /// if any record is acquired.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let until = |run: &Run| {
             if let RecordState::Acquired { until, .. } = run.state {
                 Some(until)
@@ -298,7 +298,7 @@ impl InFlight {
     /// `None` if there are none. The caller must fill in the epochs. The very first acquisition
     /// also counts as a change, to save the start offset. Without that offset, a new leader could
     /// start at the log end and skip records.
-    pub fn take_changes(&mut self) -> Option<ShareState> {
+    pub(crate) fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)
                 == (&next.state, next.deliveries, next.is_changed);
@@ -330,7 +330,7 @@ impl InFlight {
 
     /// Advances the share-partition's start offset past the records whose delivery is finished.
     /// Call it only after the share coordinator has persisted all the state changes sent to it.
-    pub fn saved(&mut self) {
+    pub(crate) fn saved(&mut self) {
         let done = self
             .runs
             .iter()
@@ -387,7 +387,7 @@ impl InFlight {
 }
 
 /// Returns the error for an acknowledgement of records that this leader has not delivered.
-pub fn not_in_flight() -> ApiError {
+pub(crate) fn not_in_flight() -> ApiError {
     ApiError::new(
         ErrorCode::InvalidRecordState,
         "Batch record not found. The request batch offsets are not found in the cache.",

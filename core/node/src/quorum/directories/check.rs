@@ -37,7 +37,7 @@ pub(crate) struct CheckOutcome {
     /// Where the metadata log is. Disks may have traded places since it was begun.
     pub metadata_log_dir: String,
     /// Whether replicas were lost with a directory, so that the broker must not claim a clean stop.
-    pub lacks_replicas: bool,
+    pub(crate) lacks_replicas: bool,
     /// An offset up to which the metadata log is known to have been committed.
     pub committed_end: i64,
     /// Directories that may be older than the others, each with the reason.
@@ -46,7 +46,7 @@ pub(crate) struct CheckOutcome {
 
 impl CheckOutcome {
     /// Creates the outcome of a log directory check that found nothing wrong.
-    pub fn sound(metadata_log_dir: &str) -> Self {
+    pub(crate) fn sound(metadata_log_dir: &str) -> Self {
         let metadata_log_dir = metadata_log_dir.to_owned();
         Self {
             metadata_log_dir,

@@ -15,14 +15,14 @@ pub(super) struct Listing {
     /// The contents of `meta.properties`; `None` if the directory is not formatted.
     pub properties: Option<MetaProperties>,
     /// The broker's epoch at the directory's last stop, if that was clean.
-    pub stopped_in: Option<i64>,
+    pub(crate) stopped_in: Option<i64>,
     /// The folders that are named like partitions, sorted; that of the metadata log is one.
     folders: Vec<String>,
 }
 
 impl Listing {
     /// Lists a directory. One that does not exist counts as empty.
-    pub fn read<S: LogStore>(store: &mut S, path: &str) -> Result<Self, OpenError> {
+    pub(crate) fn read<S: LogStore>(store: &mut S, path: &str) -> Result<Self, OpenError> {
         let file = join(path, META_PROPERTIES);
         let properties = match store.read(&file) {
             Ok(bytes) => Some(parse(&file, &bytes)?),
@@ -50,12 +50,12 @@ impl Listing {
     }
 
     /// Returns the `directory.id` from the log directory's `meta.properties`, if it has one.
-    pub fn id(&self) -> Option<Uuid> {
+    pub(crate) fn id(&self) -> Option<Uuid> {
         self.properties.as_ref()?.directory_id
     }
 
     /// Tells whether the listed log directory has a subdirectory called `name`.
-    pub fn has_folder(&self, name: &str) -> bool {
+    pub(crate) fn has_folder(&self, name: &str) -> bool {
         self.folders
             .binary_search_by(|folder| folder.as_str().cmp(name))
             .is_ok()
@@ -63,7 +63,12 @@ impl Listing {
 
     /// Tells whether this log directory holds the partition folder `name` for the topic `topic_id`.
     /// A folder left by an earlier topic of the same name does not count.
-    pub fn has_replica<S: LogStore>(&self, store: &mut S, name: &str, topic_id: Uuid) -> bool {
+    pub(crate) fn has_replica<S: LogStore>(
+        &self,
+        store: &mut S,
+        name: &str,
+        topic_id: Uuid,
+    ) -> bool {
         self.has_folder(name)
             && match partition_metadata::read(store, &join(&self.path, name)) {
                 Ok(Some(found)) => found == topic_id,
@@ -73,7 +78,7 @@ impl Listing {
 
     /// Tells whether the folder `name` in this log directory holds records or a snapshot. The
     /// initial snapshot that formatting the storage writes does not count.
-    pub fn has_records<S: LogStore>(&self, store: &mut S, name: &str) -> bool {
+    pub(crate) fn has_records<S: LogStore>(&self, store: &mut S, name: &str) -> bool {
         self.has_folder(name)
             && store
                 .list(&join(&self.path, name))
@@ -87,7 +92,7 @@ impl Listing {
 
     /// Returns the name of the first partition folder in this log directory that holds records,
     /// ignoring the metadata log.
-    pub fn first_with_records<S: LogStore>(&self, store: &mut S) -> Option<&str> {
+    pub(crate) fn first_with_records<S: LogStore>(&self, store: &mut S) -> Option<&str> {
         let mut names = self.folders.iter().map(String::as_str);
         names.find(|name| *name != METADATA_DIR && self.has_records(store, name))
     }

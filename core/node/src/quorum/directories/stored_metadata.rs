@@ -2,9 +2,9 @@
 
 use ottla_log::file_names::{self, LOG_SUFFIX};
 use ottla_log::log_file::LogFile;
-use ottla_log::record::Compressors;
 use ottla_log::{LogError, LogStore, StoreError};
 use ottla_protocol::Uuid;
+use ottla_record::Compressors;
 
 use crate::metadata::{MetadataImage, MetadataRecord, MetadataState};
 use crate::quorum::control::{self, Control};
@@ -19,11 +19,11 @@ pub(crate) struct StoredMetadata {
     /// The newest voters of a dynamic quorum; `None` in a static one.
     pub voters: Option<Vec<Voter>>,
     /// The ids of the voters under the last leader. Empty once that record has left the log.
-    pub voters_of_leader: Vec<i32>,
+    pub(crate) voters_of_leader: Vec<i32>,
     /// The ids of the static voters in the node's last run. Empty if it had an earlier release.
-    pub voters_of_last_run: Vec<i32>,
+    pub(crate) voters_of_last_run: Vec<i32>,
     /// The end offset of the snapshot.
-    pub snapshot_end: i64,
+    pub(crate) snapshot_end: i64,
     pub end_offset: i64,
     /// The epoch of the last record.
     pub epoch: i32,
@@ -35,7 +35,7 @@ impl StoredMetadata {
     /// Reads the cluster metadata from the snapshot and log in `dir` without changing them,
     /// stopping at a partly written batch. Returns `None` if they cannot be read; the reason is
     /// reported later, when the log is opened.
-    pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Option<Self> {
+    pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Option<Self> {
         let entries = match store.list(dir) {
             Err(StoreError::NotFound) => Vec::new(),
             listed => listed.ok()?,

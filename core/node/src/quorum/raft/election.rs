@@ -1,15 +1,15 @@
 //! Elections: a replica takes up its role, asks for votes, grants them, and resigns.
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
-use ottla_log::record::compression::Compressors;
-use ottla_log::record::{BatchBuilder, BatchView, ControlRecordType};
 use ottla_log::{AppendBatch, LogStore};
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     BeginQuorumEpochRequest, BeginQuorumEpochResponse, EndQuorumEpochRequest,
     EndQuorumEpochResponse, VoteRequest, VoteResponse,
 };
+use ottla_record::compression::Compressors;
+use ottla_record::{BatchBuilder, BatchView, ControlRecordType};
 
 use super::leader::Leader;
 use super::peers::Peer;

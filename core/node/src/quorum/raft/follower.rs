@@ -3,12 +3,12 @@
 
 use std::io::IoSlice;
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
-use ottla_log::record::batches;
+use ottla_planted::Mutation;
 use ottla_protocol::messages::{FetchResponse, FetchSnapshotResponse};
 use ottla_protocol::{Bytes, ErrorCode};
+use ottla_record::batches;
 
 use super::log::{PART_SUFFIX, Validity};
 use super::peers::Peer;

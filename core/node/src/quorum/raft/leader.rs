@@ -1,10 +1,10 @@
 //! Leading: the replicas' progress and fetches, and the offset that a majority of voters has on
 //! disk.
 
-use ottla_base::planted::Mutation;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
 use ottla_log::{FetchIsolation, LogStore};
+use ottla_planted::Mutation;
 use ottla_protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, FetchRequest, FetchResponse,
     FetchSnapshotRequest, FetchSnapshotResponse,
@@ -65,14 +65,14 @@ pub(super) struct Leader {
     /// Whether all records of earlier epochs are committed, so that the leader may be announced.
     pub has_claimed: bool,
     /// Whether the leader has to resign, because its removal from the voters is committed.
-    pub is_to_resign: bool,
+    pub(crate) is_to_resign: bool,
     /// The time to send BeginQuorumEpoch again to the voters that do not fetch.
-    pub begin_at: Instant,
+    pub(crate) begin_at: Instant,
     /// The pending addition or removal of a voter.
     pub change: Option<PendingVoterChange>,
     /// The voters as they have described themselves. The upgrade to `kraft.version` 1 writes this
     /// set, since the log has none before that.
-    pub declared_voters: VoterSet,
+    pub(crate) declared_voters: VoterSet,
     own_id: i32,
     voters: SmallMap<i32, Progress>,
     observers: SmallMap<ReplicaKey, Progress>,
@@ -148,7 +148,7 @@ impl Progress {
 
 impl Leader {
     /// Creates the state of a newly elected Raft leader whose epoch starts at `epoch_start_offset`.
-    pub fn new(
+    pub(crate) fn new(
         config: &QuorumConfig,
         now: Instant,
         epoch_start_offset: i64,
@@ -199,13 +199,13 @@ impl Leader {
     }
 
     /// Tells whether a majority of the voters has not fetched for too long.
-    pub fn has_lost_quorum(&self, now: Instant) -> bool {
+    pub(crate) fn has_lost_quorum(&self, now: Instant) -> bool {
         self.has_other_voters() && self.check_quorum_at <= now
     }
 
     /// Returns when the leader's next timer is due: the quorum check, resending BeginQuorumEpoch,
     /// or the timeout of a voter change or a waiting fetch.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let others = self
             .has_other_voters()
             .then(|| self.check_quorum_at.min(self.begin_at));
@@ -215,7 +215,7 @@ impl Leader {
     }
 
     /// Returns the other voters that have not fetched for `pause_ms`.
-    pub fn silent_voters(&self, now: Instant, pause_ms: i64) -> Vec<ReplicaKey> {
+    pub(crate) fn silent_voters(&self, now: Instant, pause_ms: i64) -> Vec<ReplicaKey> {
         let is_silent = |progress: &&Progress| {
             progress
                 .last_fetch
@@ -228,7 +228,7 @@ impl Leader {
     }
 
     /// Returns the other voters, those with the longest logs first.
-    pub fn voters_by_progress(&self) -> Vec<ReplicaKey> {
+    pub(crate) fn voters_by_progress(&self) -> Vec<ReplicaKey> {
         let mut others: Vec<_> = self.other_voters().collect();
         others.sort_unstable_by_key(|progress| {
             (std::cmp::Reverse(progress.end_offset), progress.key)
@@ -238,7 +238,7 @@ impl Leader {
 
     /// Tells whether an observer is current enough to become a voter. It must have caught up with
     /// the leader at least once, and have fetched within the last hour.
-    pub fn is_caught_up(&self, key: ReplicaKey, now: Now) -> bool {
+    pub(crate) fn is_caught_up(&self, key: ReplicaKey, now: Now) -> bool {
         const RECENTLY_MS: i64 = 3_600_000;
         self.observers.get(&key).is_some_and(|progress| {
             let is_recent = progress

@@ -2,12 +2,12 @@
 
 use ottla_base::time::Now;
 use ottla_log::producer_state::AppendOrigin;
-use ottla_log::record::{BatchView, batches};
 use ottla_log::{
     AppendBatch, FetchIsolation, FlushPlan, FlushScope, Log, LogError, LogStore, OpenLog,
     StoreError, partition_metadata,
 };
 use ottla_protocol::Bytes;
+use ottla_record::{BatchView, batches};
 
 use super::voters::{VoterHistory, VoterSet};
 use super::{QuorumConfig, QuorumError};
@@ -133,7 +133,7 @@ impl<S: LogStore> QuorumLog<S> {
     }
 
     /// Returns the epoch of the last record, in the log or in a snapshot; 0 if there is none.
-    pub fn last_epoch(&self) -> i32 {
+    pub(crate) fn last_epoch(&self) -> i32 {
         let of_snapshot = self
             .snapshots
             .last()
@@ -155,7 +155,7 @@ impl<S: LogStore> QuorumLog<S> {
     }
 
     /// Returns the bytes appended since the newest snapshot.
-    pub fn bytes_since_snapshot(&self) -> u64 {
+    pub(crate) fn bytes_since_snapshot(&self) -> u64 {
         self.bytes_since_snapshot
     }
 
@@ -172,7 +172,7 @@ impl<S: LogStore> QuorumLog<S> {
     }
 
     /// Returns the largest epoch up to `epoch` that has records, and its end offset.
-    pub fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
+    pub(crate) fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
         let (found, end_offset) = self.log.end_offset_for_epoch(epoch);
         if found < 0 {
             return (self.last_epoch(), self.end_offset());
@@ -239,7 +239,7 @@ impl<S: LogStore> QuorumLog<S> {
     }
 
     /// Appends what the leader of `epoch` sent: batches that follow the log's end without a gap.
-    pub fn append_as_follower(
+    pub(crate) fn append_as_follower(
         &mut self,
         store: &mut S,
         now: Now,
@@ -272,7 +272,7 @@ impl<S: LogStore> QuorumLog<S> {
 
     /// Updates the history of the Raft voter set from the control records of a newly appended
     /// batch.
-    pub fn note_control(
+    pub(crate) fn note_control(
         &mut self,
         batch: BatchView<'_>,
         base_offset: i64,
@@ -299,7 +299,7 @@ impl<S: LogStore> QuorumLog<S> {
 
     /// Truncates the records that diverge from the leader, whose `epoch` ends at `end_offset`.
     /// Returns the new end offset.
-    pub fn truncate_to_end_of(
+    pub(crate) fn truncate_to_end_of(
         &mut self,
         store: &mut S,
         now: Now,
@@ -318,7 +318,7 @@ impl<S: LogStore> QuorumLog<S> {
     }
 
     /// Drops the whole log if the newest snapshot is ahead of it. Returns whether it did.
-    pub fn truncate_to_newest_snapshot(
+    pub(crate) fn truncate_to_newest_snapshot(
         &mut self,
         store: &mut S,
         now: Now,
@@ -342,7 +342,7 @@ impl<S: LogStore> QuorumLog<S> {
 
     /// Returns the files and directories to sync so that all appended records are durable; `None`
     /// if no sync is needed or one is under way.
-    pub fn plan_sync(
+    pub(crate) fn plan_sync(
         &mut self,
         store: &mut S,
         now: Now,
@@ -375,7 +375,7 @@ impl<S: LogStore> QuorumLog<S> {
 
     /// Registers a finished Raft snapshot, and deletes the older snapshots and segments that are no
     /// longer needed. Its file must already be synced and renamed into place.
-    pub fn add_snapshot(
+    pub(crate) fn add_snapshot(
         &mut self,
         store: &mut S,
         now: Now,

@@ -1,16 +1,16 @@
 //! Changing the voters, one at a time: the next change waits until the last one is committed
 //! (KIP-853).
 
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_client::network::introduction;
 use ottla_log::LogStore;
-use ottla_log::record::{BatchBuilder, ControlRecordType};
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, ApiVersionsResponse, RemoveRaftVoterRequest, UpdateRaftVoterRequest,
     UpdateRaftVoterResponse,
 };
+use ottla_record::{BatchBuilder, ControlRecordType};
 
 use super::peers::Peer;
 use super::role::Role;
@@ -281,7 +281,7 @@ impl<S: LogStore> Quorum<S> {
 
     /// Returns why the quorum cannot upgrade to a `kraft.version`, if this leader would refuse. A
     /// voter counts as supporting a version only once it has told the leader so.
-    pub fn upgrade_refusal(&self, version: i16) -> Option<String> {
+    pub(crate) fn upgrade_refusal(&self, version: i16) -> Option<String> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };

@@ -59,18 +59,21 @@ use std::sync::Arc;
 
 pub use config::QuorumConfig;
 pub use leader::{Description, ReplicaView};
-pub use log::{QuorumLog, Validity};
+pub(crate) use log::QuorumLog;
+#[cfg(test)]
+pub(crate) use log::Validity;
 pub(crate) use moved::RecoveryInstructions;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::{Instant, Now};
 use ottla_log::{FetchIsolation, LogError, LogStore, StoreError};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::{Bytes, ErrorCode};
 pub use peers::Peer;
 pub use role::RoleName;
 pub use rpc::{Request, Response};
-pub use voters::{ReplicaKey, VoterHistory, VoterSet};
+pub(crate) use voters::VoterHistory;
+pub use voters::{ReplicaKey, VoterSet};
 
 use self::follower::Download;
 use self::peers::Links;
@@ -410,7 +413,7 @@ impl<S: LogStore> Quorum<S> {
     }
 
     /// Returns the leader's address; `None` if it is unknown, or this replica is the leader.
-    pub fn leader_peer(&self) -> Option<Peer> {
+    pub(crate) fn leader_peer(&self) -> Option<Peer> {
         let leader_id = self.leader_id().filter(|id| *id != self.config.node_id)?;
         let peer = Peer::leader(leader_id, self.role.leader_endpoints()?, &self.config)?;
         Some(self.moved.locate(peer))

@@ -16,7 +16,7 @@ use crate::quorum::join;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecoveryInstructions {
     /// The first leader lets epochs and producer ids jump, unless the ids have reached this one.
-    pub producer_id_min: i64,
+    pub(crate) producer_id_min: i64,
     /// Each voter at its old address and at its new one.
     pub moves: Vec<(Peer, Peer)>,
     /// The topic, key and value of each setting that the first leader makes with the jump.
@@ -24,11 +24,11 @@ pub(crate) struct RecoveryInstructions {
 }
 
 impl RecoveryInstructions {
-    pub const FILE: &str = "ottla-moved-voters-v1";
+    pub(crate) const FILE: &str = "ottla-moved-voters-v1";
 
     /// Reads the file of new voter addresses that `ottla recover` leaves in `dir`. Returns an empty
     /// value if there is none.
-    pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Self, QuorumError> {
+    pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Self, QuorumError> {
         let path = join(dir, Self::FILE);
         match store.read(&path) {
             Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| {
@@ -97,7 +97,7 @@ impl RecoveryInstructions {
     }
 
     /// Formats the topic settings to apply after a recovery, as one `topic key value` line each.
-    pub fn lines_of(settings: &[[String; 3]]) -> String {
+    pub(crate) fn lines_of(settings: &[[String; 3]]) -> String {
         settings
             .iter()
             .map(|setting| setting.join(" ") + "\n")

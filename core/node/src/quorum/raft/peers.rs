@@ -72,7 +72,7 @@ enum BusyPeer {
 impl Links {
     /// Creates an empty tracker of the requests in flight to other quorum nodes, with their timeout
     /// and retry backoff.
-    pub fn new(request_timeout_ms: i64, retry_backoff_ms: i64) -> Self {
+    pub(crate) fn new(request_timeout_ms: i64, retry_backoff_ms: i64) -> Self {
         Self {
             by_id: SmallMap::new(),
             next_correlation: 0,
@@ -82,18 +82,18 @@ impl Links {
     }
 
     /// Forgets all requests in flight, so that their responses are ignored.
-    pub fn reset_all(&mut self) {
+    pub(crate) fn reset_all(&mut self) {
         self.by_id.clear();
     }
 
     /// Resets the request state of the Raft peer `id`, so that neither an unanswered request nor a
     /// retry backoff delays the next request.
-    pub fn reset(&mut self, id: i32) {
+    pub(crate) fn reset(&mut self, id: i32) {
         self.by_id.remove(&id);
     }
 
     /// Tells whether a request may be sent to a peer now.
-    pub fn is_ready(&self, id: i32, now: Instant) -> bool {
+    pub(crate) fn is_ready(&self, id: i32, now: Instant) -> bool {
         match self.by_id.get(&id) {
             None => true,
             Some(BusyPeer::Waiting { until, .. } | BusyPeer::BackingOff { until }) => *until <= now,
@@ -101,18 +101,18 @@ impl Links {
     }
 
     /// Tells whether the request in flight to a peer has timed out.
-    pub fn has_timed_out(&self, id: i32, now: Instant) -> bool {
+    pub(crate) fn has_timed_out(&self, id: i32, now: Instant) -> bool {
         matches!(self.by_id.get(&id), Some(BusyPeer::Waiting { until, .. }) if *until <= now)
     }
 
     /// Tells whether a peer is in its backoff after a failure.
-    pub fn is_backing_off(&self, id: i32, now: Instant) -> bool {
+    pub(crate) fn is_backing_off(&self, id: i32, now: Instant) -> bool {
         matches!(self.by_id.get(&id), Some(BusyPeer::BackingOff { until }) if *until > now)
     }
 
     /// Tells whether any request to a Raft peer is still awaiting its response and has not timed
     /// out.
-    pub fn any_in_flight(&self, now: Instant) -> bool {
+    pub(crate) fn any_in_flight(&self, now: Instant) -> bool {
         self.by_id
             .values()
             .any(|link| matches!(link, BusyPeer::Waiting { until, .. } if *until > now))
@@ -120,7 +120,7 @@ impl Links {
 
     /// Records that a request to the peer `id` is in flight, and returns the correlation id to send
     /// it with.
-    pub fn sent(&mut self, id: i32, now: Instant) -> u64 {
+    pub(crate) fn sent(&mut self, id: i32, now: Instant) -> u64 {
         self.next_correlation = self.next_correlation.saturating_add(1);
         let until = now.plus_ms(self.request_timeout_ms);
         let correlation = self.next_correlation;
@@ -131,7 +131,7 @@ impl Links {
 
     /// Returns the peer that owes the response to this request. Returns `None` after the timeout,
     /// because the request may have been sent to another peer since.
-    pub fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
+    pub(crate) fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
         let is_awaited = |link: &BusyPeer| match *link {
             BusyPeer::Waiting {
                 correlation: sent,
@@ -145,7 +145,7 @@ impl Links {
 
     /// Marks the request with this correlation id as completed. Unless it has `succeeded`, the
     /// peer's retry backoff starts.
-    pub fn answered(&mut self, correlation: u64, succeeded: bool, now: Instant) {
+    pub(crate) fn answered(&mut self, correlation: u64, succeeded: bool, now: Instant) {
         let Some(id) = self.expected_from(correlation, now) else {
             return;
         };
@@ -158,13 +158,13 @@ impl Links {
     }
 
     /// Clears the expired retry backoffs of Raft peers, so that they can be sent requests again.
-    pub fn tick(&mut self, now: Instant) {
+    pub(crate) fn tick(&mut self, now: Instant) {
         self.by_id
             .retain(|_, link| !matches!(link, BusyPeer::BackingOff { until } if *until <= now));
     }
 
     /// Returns when the next request times out or the next backoff ends.
-    pub fn deadline(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         let until = self.by_id.values().map(|link| match link {
             BusyPeer::Waiting { until, .. } | BusyPeer::BackingOff { until } => *until,
         });

@@ -42,7 +42,7 @@ pub(super) struct Unattached {
     /// The epoch's leader, if its id is known but its address is not.
     pub leader_id: Option<i32>,
     /// When to ask for votes.
-    pub election_at: Instant,
+    pub(crate) election_at: Instant,
 }
 
 /// The state of a voter that asks for pre-votes before it raises the epoch (KIP-996).
@@ -67,18 +67,18 @@ pub(super) struct Follower {
     pub leader_id: i32,
     pub endpoints: Endpoints,
     /// The time at which the leader is given up, unless a fetch succeeds first.
-    pub fetch_timeout_at: Instant,
+    pub(crate) fetch_timeout_at: Instant,
     /// Whether a fetch from this leader has succeeded.
     pub has_fetched: bool,
     /// The number of failed connections to the leader since the last successful fetch.
     pub refusals: u8,
     /// The time of this voter's turn to stand for election, once the leader seems to be gone.
-    pub stands_at: Option<Instant>,
+    pub(crate) stands_at: Option<Instant>,
     /// Whether the leader has accepted this voter's UpdateRaftVoter request. It matters before
     /// `kraft.version` 1, when the log holds no voter set.
-    pub is_update_accepted: bool,
+    pub(crate) is_update_accepted: bool,
     /// The time of the next check that this replica's entry in the voter set is up to date.
-    pub update_voter_at: Instant,
+    pub(crate) update_voter_at: Instant,
 }
 
 /// The state of a leader that has stepped down and is telling the voters.
@@ -87,7 +87,7 @@ pub(super) struct Resigned {
     /// The voters that have not acknowledged the EndQuorumEpoch request.
     pub unacknowledged: SmallSet<i32>,
     /// The preferred successors, the best first.
-    pub preferred: Vec<ReplicaKey>,
+    pub(crate) preferred: Vec<ReplicaKey>,
     pub timeout_at: Instant,
 }
 
@@ -101,7 +101,7 @@ pub(super) struct Election {
 
 impl Election {
     /// Starts a tally with the candidate's own vote, if it is among the voters.
-    pub fn new(voters: &VoterSet, own: i32) -> Self {
+    pub(crate) fn new(voters: &VoterSet, own: i32) -> Self {
         let mut election = Self {
             voters: voters.ids(),
             granted: SmallSet::new(),
@@ -112,7 +112,7 @@ impl Election {
     }
 
     /// Records a voter's vote, replacing any earlier one. Ignores replicas that are not voters.
-    pub fn record(&mut self, voter: i32, granted: bool) {
+    pub(crate) fn record(&mut self, voter: i32, granted: bool) {
         if !self.voters.contains(&voter) {
             return;
         }
@@ -126,22 +126,22 @@ impl Election {
     }
 
     /// Tells whether a majority of the voters has granted its vote.
-    pub fn is_granted(&self) -> bool {
+    pub(crate) fn is_granted(&self) -> bool {
         self.granted.len() >= majority(self.voters.len())
     }
 
     /// Tells whether so many voters have rejected the candidate that it can no longer win.
-    pub fn is_rejected(&self) -> bool {
+    pub(crate) fn is_rejected(&self) -> bool {
         self.voters.len().saturating_sub(self.rejected.len()) < majority(self.voters.len())
     }
 
     /// Returns the voters that have granted their vote.
-    pub fn granting(&self) -> Vec<i32> {
+    pub(crate) fn granting(&self) -> Vec<i32> {
         self.granted.iter().copied().collect()
     }
 
     /// Returns the voters that have neither granted nor rejected the vote yet.
-    pub fn unrecorded(&self) -> Vec<i32> {
+    pub(crate) fn unrecorded(&self) -> Vec<i32> {
         let is_open =
             |voter: &&i32| !self.granted.contains(voter) && !self.rejected.contains(voter);
         self.voters.iter().filter(is_open).copied().collect()
@@ -155,7 +155,7 @@ impl Default for Role {
 }
 
 impl Role {
-    pub fn name(&self) -> RoleName {
+    pub(crate) fn name(&self) -> RoleName {
         match self {
             Self::Unattached(_) => RoleName::Unattached,
             Self::Prospective(_) => RoleName::Prospective,
@@ -168,7 +168,7 @@ impl Role {
 
     /// Returns the leader's id, if this role knows one. That is `own`, this replica's id, if it
     /// leads or has just resigned.
-    pub fn leader_id(&self, own: i32) -> Option<i32> {
+    pub(crate) fn leader_id(&self, own: i32) -> Option<i32> {
         match self {
             Self::Unattached(role) => role.leader_id,
             Self::Prospective(role) => role.leader.as_ref().map(|(id, _)| *id),
@@ -180,7 +180,7 @@ impl Role {
 
     /// Returns the endpoints of the Raft leader if this replica knows another node to be the
     /// leader, as a follower or prospective candidate may.
-    pub fn leader_endpoints(&self) -> Option<&Endpoints> {
+    pub(crate) fn leader_endpoints(&self) -> Option<&Endpoints> {
         match self {
             Self::Prospective(role) => role.leader.as_ref().map(|(_, endpoints)| endpoints),
             Self::Follower(role) => Some(&role.endpoints),

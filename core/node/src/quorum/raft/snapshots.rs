@@ -44,7 +44,7 @@ enum SnapshotSync {
 impl<F> PendingSnapshot<F> {
     /// Starts tracking a Raft snapshot whose `file` has yet to be made durable. `origin` tells
     /// whether this node made the snapshot or fetched it from the leader.
-    pub fn new(id: SnapshotId, file: F, origin: SnapshotOrigin) -> Self {
+    pub(crate) fn new(id: SnapshotId, file: F, origin: SnapshotOrigin) -> Self {
         Self {
             id,
             file,

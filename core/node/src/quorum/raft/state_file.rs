@@ -48,7 +48,7 @@ enum Step {
 
 impl StateFile {
     /// Reads `quorum-state`. Returns the writer, and the stored state if the file exists.
-    pub fn open<S: LogStore>(
+    pub(crate) fn open<S: LogStore>(
         store: &mut S,
         config: &QuorumConfig,
     ) -> Result<(Self, Option<QuorumState>), QuorumError> {
@@ -90,7 +90,7 @@ impl StateFile {
     }
 
     /// Schedules a write of `quorum-state`.
-    pub fn write(&mut self, state: QuorumState, voters: &VoterHistory) {
+    pub(crate) fn write(&mut self, state: QuorumState, voters: &VoterHistory) {
         if self
             .wanted
             .as_ref()
@@ -119,31 +119,31 @@ impl StateFile {
     /// Returns the sequence number of the latest write of the `quorum-state` file. A message that
     /// depends on that write, such as a vote, must wait until [`StateFile::durable`] has reached
     /// this number.
-    pub fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
     /// Returns the sequence number of the latest write of the quorum state that has been synced to
     /// disk.
-    pub fn durable(&self) -> u64 {
+    pub(crate) fn durable(&self) -> u64 {
         self.durable
     }
 
     /// Tells whether the latest write is durable.
-    pub fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         self.durable >= self.number
     }
 
     /// Marks the latest write as durable without syncing it. This is a deliberate bug, which only
     /// simulations enable.
-    pub fn pretend(&mut self) {
+    pub(crate) fn pretend(&mut self) {
         self.durable = self.number;
     }
 
     /// Takes the next step in atomically replacing the quorum state file, and returns what the
     /// caller must sync, if anything. That is first the newly written temporary file and, after its
     /// rename, the directories. `token` identifies the sync.
-    pub fn plan_sync<S: LogStore>(
+    pub(crate) fn plan_sync<S: LogStore>(
         &mut self,
         store: &mut S,
         token: u64,
@@ -181,7 +181,11 @@ impl StateFile {
 
     /// Advances the atomic replacement of the quorum state file, now that the disk sync `token` has
     /// succeeded. Returns false if the file was not waiting for that sync.
-    pub fn synced<S: LogStore>(&mut self, store: &mut S, token: u64) -> Result<bool, QuorumError> {
+    pub(crate) fn synced<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        token: u64,
+    ) -> Result<bool, QuorumError> {
         match self.step {
             Step::Syncing {
                 token: waiting,

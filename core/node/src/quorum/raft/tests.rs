@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_log::{LogConfig, MemoryStore};
+use ottla_planted::Planted;
 use ottla_protocol::{Bytes, ErrorCode, Uuid};
 
 use super::rpc::{Request, Response, begin_quorum_epoch, fetch, vote};

@@ -59,7 +59,7 @@ impl VoterSet {
     }
 
     /// Tells whether a replica is the only voter.
-    pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
+    pub(crate) fn is_only_voter(&self, key: ReplicaKey) -> bool {
         self.len() == 1 && self.is_voter(key)
     }
 
@@ -109,7 +109,7 @@ impl VoterSet {
 
     /// Returns a copy of the set in which `voter` replaces the voter with the same node id, even if
     /// their directory ids differ. Returns `None` if no voter has that node id.
-    pub fn updated_by_id(&self, voter: Voter) -> Option<Self> {
+    pub(crate) fn updated_by_id(&self, voter: Voter) -> Option<Self> {
         let mut voters = self.0.clone();
         voters
             .insert(voter.id, voter)
@@ -119,7 +119,7 @@ impl VoterSet {
 
     /// Returns a copy in which every voter's supported `kraft.version` range is reset to just 0.
     /// That is what is assumed until a voter reports its real range.
-    pub fn unheard(&self) -> Self {
+    pub(crate) fn unheard(&self) -> Self {
         Self::new(self.iter().map(|voter| Voter {
             kraft_versions: (0, 0),
             ..voter.clone()
@@ -232,24 +232,24 @@ impl VoterHistory {
     }
 
     /// Records that the quorum's voters changed to `voters` at the log offset `offset`.
-    pub fn voters_at(&mut self, offset: i64, voters: VoterSet) {
+    pub(crate) fn voters_at(&mut self, offset: i64, voters: VoterSet) {
         self.voters.insert(offset, voters);
     }
 
     /// Notes that the control record at `offset` sets `kraft.version` to `version`.
-    pub fn kraft_version_at(&mut self, offset: i64, version: i16) {
+    pub(crate) fn kraft_version_at(&mut self, offset: i64, version: i16) {
         self.kraft_versions.insert(offset, version);
     }
 
     /// Drops the entries at or after `end_offset`.
-    pub fn truncate_from_end(&mut self, end_offset: i64) {
+    pub(crate) fn truncate_from_end(&mut self, end_offset: i64) {
         self.voters.split_off(&end_offset);
         self.kraft_versions.split_off(&end_offset);
     }
 
     /// Drops the voter sets and KRaft versions recorded below `start_offset`, except those still in
     /// force at that offset.
-    pub fn truncate_from_start(&mut self, start_offset: i64) {
+    pub(crate) fn truncate_from_start(&mut self, start_offset: i64) {
         keep_from(&mut self.voters, start_offset);
         keep_from(&mut self.kraft_versions, start_offset);
     }

@@ -2,8 +2,8 @@
 
 use std::io::IoSlice;
 
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_protocol::Bytes;
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, batches};
 
 use super::*;
 use crate::partition::api::ProducePart;

@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use bytes::Bytes;
 use ottla_base::ids::{ConnectionId, LogDirId, ShardId, TopicIdPartition};
-use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
 use ottla_client::network::{LinkEffect, LinkEvent, LinkId};
 use ottla_log::meta_properties::MetaProperties;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::{LogStore as _, MemoryStore};
+use ottla_planted::Planted;
 use ottla_protocol::messages::AlterPartitionResponse;
 use ottla_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use ottla_protocol::records::metadata::register_broker_record::BrokerEndpoint;
@@ -21,6 +20,7 @@ use ottla_protocol::records::metadata::{
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
 use crate::broker::LifecycleEvent;
 use crate::broker::log_dirs::{LogDirState, LogDirs};
@@ -36,8 +36,8 @@ use crate::partition::Partition;
 use crate::partition::api::{DataRequest, DataResponse, ProduceError, ProducePart, Produced};
 use crate::replication::{AlterPartitions, IsrAnswer};
 
-pub const TOPIC_ID: Uuid = Uuid([7; 16]);
-pub const ID: TopicIdPartition = TopicIdPartition {
+pub(crate) const TOPIC_ID: Uuid = Uuid([7; 16]);
+pub(crate) const ID: TopicIdPartition = TopicIdPartition {
     topic_id: TOPIC_ID,
     partition: 0,
 };
@@ -46,14 +46,14 @@ const CLIENT: ConnectionId = ConnectionId(u64::MAX);
 /// A link of a broker, by the broker.
 type End = (i32, LinkId);
 
-pub struct Broker {
+pub(crate) struct Broker {
     pub shard: Shard<MemoryStore>,
     connections: BTreeMap<ConnectionId, (Connection<MemoryStore>, End)>,
     alter: AlterPartitions,
     links: Vec<LinkEffect>,
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     configs: BTreeMap<i32, Arc<BrokerConfig>>,
     pub stores: BTreeMap<i32, MemoryStore>,
     pub brokers: BTreeMap<i32, Broker>,
@@ -82,12 +82,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// Three brokers that have just created a partition; the first leads it.
-    pub fn new(configure: impl Fn(&mut BrokerConfig)) -> Self {
+    pub(crate) fn new(configure: impl Fn(&mut BrokerConfig)) -> Self {
         Self::of("t", Planted::default(), configure)
     }
 
     /// Creates a cluster with one partition of `topic`, and an optional planted bug.
-    pub fn of(topic: &str, planted: Planted, configure: impl Fn(&mut BrokerConfig)) -> Self {
+    pub(crate) fn of(topic: &str, planted: Planted, configure: impl Fn(&mut BrokerConfig)) -> Self {
         let config = |node_id| {
             let mut config = BrokerConfig {
                 node_id,
@@ -95,6 +95,7 @@ impl Cluster {
                 log_dirs: vec!["data".to_owned()],
                 ottla_log_reserve_bytes: 0,
                 inter_broker_listener_name: "PLAINTEXT".to_owned(),
+                ottla_log_sync: "none".to_owned(),
                 ..BrokerConfig::default()
             };
             configure(&mut config);
@@ -150,7 +151,7 @@ impl Cluster {
     }
 
     /// Commits records of metadata; everybody who runs hears of them.
-    pub fn publish(&mut self, records: Vec<MetadataRecord>) {
+    pub(crate) fn publish(&mut self, records: Vec<MetadataRecord>) {
         let before = &self.published.image;
         let mut image = before.clone();
         records
@@ -192,12 +193,12 @@ impl Cluster {
     }
 
     /// A broker loses its controller.
-    pub fn deafen(&mut self, id: i32) {
+    pub(crate) fn deafen(&mut self, id: i32) {
         self.deaf.insert(id);
     }
 
     /// A broker hears of the controller again, if it did not: everything at once.
-    pub fn tell(&mut self, id: i32) {
+    pub(crate) fn tell(&mut self, id: i32) {
         if self.deaf.remove(&id) {
             let published = &*self.published;
             let first = Published::first(published.image.clone(), published.offset, 1, 0);
@@ -207,17 +208,17 @@ impl Cluster {
     }
 
     /// The partition as the controller has it.
-    pub fn registration(&self) -> &PartitionRegistration {
+    pub(crate) fn registration(&self) -> &PartitionRegistration {
         self.published.image.partition(TOPIC_ID, 0).unwrap()
     }
 
     /// The controller takes a broker for dead.
-    pub fn is_fenced(&self, id: i32) -> bool {
+    pub(crate) fn is_fenced(&self, id: i32) -> bool {
         self.published.image.broker(id).unwrap().fenced
     }
 
     /// The controller changes the partition.
-    pub fn change(&mut self, change: PartitionChangeRecord) {
+    pub(crate) fn change(&mut self, change: PartitionChangeRecord) {
         self.publish(vec![
             PartitionChangeRecord {
                 topic_id: TOPIC_ID,
@@ -229,7 +230,7 @@ impl Cluster {
     }
 
     /// A broker's directory can take more, or less, than before.
-    pub fn log_dir(&mut self, id: i32, state: LogDirState) {
+    pub(crate) fn log_dir(&mut self, id: i32, state: LogDirState) {
         let log_dir = LogDirId(0);
         self.drive(
             id,
@@ -239,7 +240,7 @@ impl Cluster {
     }
 
     /// The controller has another replica lead.
-    pub fn elect(&mut self, leader: i32, isr: &[i32]) {
+    pub(crate) fn elect(&mut self, leader: i32, isr: &[i32]) {
         self.change(PartitionChangeRecord {
             leader,
             isr: Some(isr.to_vec()),
@@ -247,7 +248,7 @@ impl Cluster {
         });
     }
 
-    pub fn start(&mut self, id: i32) {
+    pub(crate) fn start(&mut self, id: i32) {
         let config = self.configs[&id].clone();
         let mut store = self.stores[&id].clone();
         let compressors = Compressors::default();
@@ -302,18 +303,18 @@ impl Cluster {
     }
 
     /// A process ends; what it had written stays.
-    pub fn kill(&mut self, id: i32) {
+    pub(crate) fn kill(&mut self, id: i32) {
         self.brokers.remove(&id);
         self.deaf.remove(&id);
         self.break_links(|one, other| one == id || other == id);
         self.settle();
     }
 
-    pub fn hold_syncs(&mut self, id: i32) {
+    pub(crate) fn hold_syncs(&mut self, id: i32) {
         self.held_syncs = Some((id, Vec::new()));
     }
 
-    pub fn release_syncs(&mut self) {
+    pub(crate) fn release_syncs(&mut self) {
         let (id, tokens) = self.held_syncs.take().unwrap();
         for token in tokens {
             self.drive(
@@ -321,7 +322,7 @@ impl Cluster {
                 Message::Shard(
                     ShardId(0),
                     ShardEvent::Synced {
-                        token,
+                        tokens: vec![token],
                         outcome: SyncOutcome::Done,
                     },
                 ),
@@ -330,7 +331,7 @@ impl Cluster {
     }
 
     /// Two brokers hear nothing of each other from now on.
-    pub fn cut(&mut self, one: i32, other: i32) {
+    pub(crate) fn cut(&mut self, one: i32, other: i32) {
         self.cut.extend([(one, other), (other, one)]);
         self.break_links(|a, b| (a, b) == (one, other) || (a, b) == (other, one));
         self.settle();
@@ -368,7 +369,7 @@ impl Cluster {
     }
 
     /// Has time pass, in steps of 100 ms.
-    pub fn advance(&mut self, ms: u64) {
+    pub(crate) fn advance(&mut self, ms: u64) {
         for _ in 0..ms.div_ceil(100) {
             self.now.monotonic.0 += 100_000;
             self.now.wall += 100;
@@ -398,7 +399,7 @@ impl Cluster {
     }
 
     /// Carries frames and proposals until there are no more.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         for _ in 0..self.rounds.unwrap_or(10_000) {
             let mut effects = Vec::new();
             for (id, broker) in &mut self.brokers {
@@ -614,7 +615,7 @@ impl Cluster {
                     }
                     Effect::Sync { then, .. } => {
                         let event = ShardEvent::Synced {
-                            token: then.token,
+                            tokens: vec![then.token],
                             outcome: SyncOutcome::Done,
                         };
                         queue.push_back(Message::Shard(ShardId(0), event));
@@ -643,7 +644,7 @@ impl Cluster {
     }
 
     /// Asks a broker; the number by which the answer is known.
-    pub fn ask(&mut self, broker: i32, request: DataRequest) -> u64 {
+    pub(crate) fn ask(&mut self, broker: i32, request: DataRequest) -> u64 {
         self.next += 1;
         let token = Token {
             connection: CLIENT,
@@ -658,7 +659,7 @@ impl Cluster {
     }
 
     /// Asks a broker's group coordinator; the number by which the answer is known.
-    pub fn ask_group(&mut self, broker: i32, request: GroupRequest) -> u64 {
+    pub(crate) fn ask_group(&mut self, broker: i32, request: GroupRequest) -> u64 {
         self.next += 1;
         let token = Token {
             connection: CLIENT,
@@ -674,22 +675,22 @@ impl Cluster {
     }
 
     /// The answer of a group coordinator.
-    pub fn group_answer(&mut self, number: u64) -> Option<GroupResponse> {
+    pub(crate) fn group_answer(&mut self, number: u64) -> Option<GroupResponse> {
         self.group_answers.remove(&number)
     }
 
     /// The newest answer to a question.
-    pub fn answer(&mut self, number: u64) -> Option<DataResponse<MemoryStore>> {
+    pub(crate) fn answer(&mut self, number: u64) -> Option<DataResponse<MemoryStore>> {
         self.answers.remove(&number)
     }
 
     /// Has a broker append a record of so many bytes.
-    pub fn produce(&mut self, broker: i32, acks: i16, bytes: usize) -> u64 {
+    pub(crate) fn produce(&mut self, broker: i32, acks: i16, bytes: usize) -> u64 {
         self.produce_keyed(broker, acks, None, bytes)
     }
 
     /// Produces a record with an optional key, and returns the request's number.
-    pub fn produce_keyed(
+    pub(crate) fn produce_keyed(
         &mut self,
         broker: i32,
         acks: i16,
@@ -718,7 +719,7 @@ impl Cluster {
     }
 
     /// Returns the result of an append, once it has one.
-    pub fn produced(&mut self, number: u64) -> Option<Result<Produced, ProduceError>> {
+    pub(crate) fn produced(&mut self, number: u64) -> Option<Result<Produced, ProduceError>> {
         match self.answer(number)? {
             DataResponse::Produced(mut answers) => answers.pop().map(|(_, answer)| answer),
             other => panic!("{other:?}"),
@@ -726,7 +727,7 @@ impl Cluster {
     }
 
     /// A broker's replica.
-    pub fn replica(&self, broker: i32) -> &Partition<MemoryStore> {
+    pub(crate) fn replica(&self, broker: i32) -> &Partition<MemoryStore> {
         self.brokers[&broker]
             .shard
             .partitions()
@@ -735,13 +736,13 @@ impl Cluster {
     }
 
     /// (log end offset, high watermark) of a broker's replica.
-    pub fn ends(&self, broker: i32) -> (i64, i64) {
+    pub(crate) fn ends(&self, broker: i32) -> (i64, i64) {
         let replica = self.replica(broker);
         (replica.log_end_offset(), replica.high_watermark())
     }
 
     /// All bytes of a broker's replica.
-    pub fn bytes(&mut self, broker: i32) -> Vec<u8> {
+    pub(crate) fn bytes(&mut self, broker: i32) -> Vec<u8> {
         let store = self.stores.get_mut(&broker).unwrap();
         let files = store.list("data/t-0").unwrap();
         let logs = files.iter().filter(|file| file.name.ends_with(".log"));
@@ -750,7 +751,7 @@ impl Cluster {
     }
 
     /// All replicas are the same, to the byte and in what they say of their epochs.
-    pub fn assert_identical(&mut self) {
+    pub(crate) fn assert_identical(&mut self) {
         let leader = self.bytes(1);
         for id in [2, 3] {
             assert!(self.bytes(id) == leader, "broker {id} has other bytes");
@@ -769,12 +770,12 @@ impl Cluster {
 }
 
 /// The log directory of a broker.
-pub fn directory(id: i32) -> Uuid {
+pub(crate) fn directory(id: i32) -> Uuid {
     Uuid([u8::try_from(id).unwrap(); 16])
 }
 
 /// A broker as it registers.
-pub fn registration(broker_id: i32, broker_epoch: i64) -> MetadataRecord {
+pub(crate) fn registration(broker_id: i32, broker_epoch: i64) -> MetadataRecord {
     let port = u16::try_from(broker_id).unwrap();
     let listener = BrokerEndpoint {
         name: "PLAINTEXT".into(),
@@ -794,7 +795,7 @@ pub fn registration(broker_id: i32, broker_epoch: i64) -> MetadataRecord {
 }
 
 /// A change that changes nothing but the partition's epoch.
-pub fn unchanged() -> PartitionChangeRecord {
+pub(crate) fn unchanged() -> PartitionChangeRecord {
     PartitionChangeRecord {
         partition_id: 0,
         leader: crate::metadata::topics::NO_LEADER_CHANGE,

@@ -1,6 +1,6 @@
 //! A group's coordinator moves with the partition that it writes to.
 
-use ottla_base::planted::Planted;
+use ottla_planted::Planted;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

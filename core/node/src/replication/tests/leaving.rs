@@ -1,7 +1,7 @@
 //! Requests in flight while a stopping leader hands over.
 
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::metadata::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_log::LogStore as _;
-use ottla_log::record::{Batch, Compressors, batches};
+use ottla_planted::{Mutation, Planted};
 use ottla_protocol::records::metadata::{FenceBrokerRecord, UnfenceBrokerRecord};
+use ottla_record::{Batch, Compressors, batches};
 
 use super::cluster::{Cluster, registration};
 

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use ottla_base::ids::ConnectionId;
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, EnvelopeRequest, EnvelopeResponse, MetadataRequest,
 };
 use ottla_protocol::{ApiKey, Bytes, Decoder, Encoder, ErrorCode, Message as _, encode_request};
+use ottla_record::Compressors;
 
 use super::seal;
 use crate::broker::api::CONTROLLER;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::json::{Json, quoted};
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use serde_json::{Value, json};
 
 use super::Change;
 use crate::controller::ControllerRequest;
@@ -16,8 +16,8 @@ use crate::metadata::acls::{
 };
 use crate::zookeeper::path;
 
-pub const LITERAL_ROOT: &str = "/kafka-acl";
-pub const EXTENDED_ROOT: &str = "/kafka-acl-extended";
+pub(crate) const LITERAL_ROOT: &str = "/kafka-acl";
+pub(crate) const EXTENDED_ROOT: &str = "/kafka-acl-extended";
 const STORES: [(i8, &str); 2] = [
     (LITERAL, LITERAL_ROOT),
     (PREFIXED, "/kafka-acl-extended/prefixed"),
@@ -27,7 +27,7 @@ const FIRST_CONCRETE: i8 = 2;
 
 /// A Kafka ACL resource pattern, whose entries are all stored in one znode.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Resource {
+pub(crate) struct Resource {
     resource_type: i8,
     pattern_type: i8,
     name: Str,
@@ -44,7 +44,7 @@ struct Entry {
 
 /// Returns the changes to the znodes of all resources whose ACLs differ between two metadata
 /// images.
-pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
+pub(crate) fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
     let changed = [(before, after), (after, before)]
         .into_iter()
         .flat_map(|(one, other)| {
@@ -62,7 +62,7 @@ pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
 
 /// Tells whether `path` is a znode that only groups Kafka's ACL znodes and holds no data, such as
 /// `/kafka-acl` or `/kafka-acl/Topic`.
-pub fn is_parent(path: &str) -> bool {
+pub(crate) fn is_parent(path: &str) -> bool {
     path == EXTENDED_ROOT
         || STORES.iter().any(|(_, root)| path == *root)
         || types_of(path).is_some()
@@ -78,7 +78,7 @@ fn types_of(path: &str) -> Option<(i8, i8)> {
 
 impl Resource {
     /// Parses the path of an ACL znode; `None` for any other path.
-    pub fn at(path: &str) -> Option<Self> {
+    pub(crate) fn at(path: &str) -> Option<Self> {
         let (parent, name) = path.rsplit_once('/')?;
         let (resource_type, pattern_type) = types_of(parent)?;
         Some(Self {
@@ -91,7 +91,11 @@ impl Resource {
     /// Returns the controller requests that replace this resource's ACLs with those in the JSON
     /// `data`; `None` if it is malformed. New entries come first, so that the resource is never
     /// without its ACLs in between.
-    pub fn replace(&self, image: &MetadataImage, data: &[u8]) -> Option<Vec<ControllerRequest>> {
+    pub(crate) fn replace(
+        &self,
+        image: &MetadataImage,
+        data: &[u8],
+    ) -> Option<Vec<ControllerRequest>> {
         let current = self.entries(image);
         let wanted = parse(data)?;
         let creations: Vec<_> = wanted
@@ -195,15 +199,15 @@ impl Resource {
 impl Entry {
     /// Parses one entry of an ACL znode's JSON; `None` if it is invalid. Validating here lets a bad
     /// write fail as a whole, whereas the controller would still create its valid entries.
-    fn parse(json: &Json) -> Option<Self> {
+    fn parse(json: &Value) -> Option<Self> {
         Some(Self {
-            principal: json
-                .text("principal")
+            principal: json["principal"]
+                .as_str()
                 .filter(|principal| principal.contains(':'))?
                 .into(),
-            permission_type: enum_code(&PERMISSION_TYPES, json.text("permissionType")?)?,
-            operation: enum_code(&OPERATIONS, json.text("operation")?)?,
-            host: json.text("host")?.into(),
+            permission_type: enum_code(&PERMISSION_TYPES, json["permissionType"].as_str()?)?,
+            operation: enum_code(&OPERATIONS, json["operation"].as_str()?)?,
+            host: json["host"].as_str()?.into(),
         })
     }
 
@@ -211,10 +215,10 @@ impl Entry {
     fn json(&self) -> String {
         format!(
             r#"{{"principal":{},"permissionType":"{}","operation":"{}","host":{}}}"#,
-            quoted(&self.principal),
+            json!(self.principal),
             pascal_case(&PERMISSION_TYPES, self.permission_type),
             pascal_case(&OPERATIONS, self.operation),
-            quoted(&self.host)
+            json!(self.host)
         )
     }
 }
@@ -224,9 +228,9 @@ fn parse(data: &[u8]) -> Option<BTreeSet<Entry>> {
     if data.is_empty() {
         return Some(BTreeSet::new());
     }
-    let json = Json::parse(std::str::from_utf8(data).ok()?)?;
+    let json = serde_json::from_slice::<Value>(data).ok()?;
     match (json.get("version")?, json.get("acls")?) {
-        (Json::Word(version), Json::List(entries)) if version == "1" => {
+        (version, Value::Array(entries)) if version == 1 => {
             entries.iter().map(Entry::parse).collect()
         }
         _ => None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::metadata::MetadataImage;
 use crate::metadata::quotas::QuotaEntity;
@@ -11,19 +12,19 @@ use crate::metadata::scram::ScramCredential;
 use crate::zookeeper::acl::{base64, from_base64};
 
 /// The quota entity type of users.
-pub const USER: &str = "user";
+pub(crate) const USER: &str = "user";
 /// The quota entity type of client ids.
-pub const CLIENT_ID: &str = "client-id";
+pub(crate) const CLIENT_ID: &str = "client-id";
 /// The quota entity type of IP addresses (KIP-612).
-pub const IP: &str = "ip";
+pub(crate) const IP: &str = "ip";
 /// The name of the default entity in a path.
-pub const DEFAULT: &str = "<default>";
+pub(crate) const DEFAULT: &str = "<default>";
 /// SCRAM's mechanisms by their numbers.
-pub const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
+pub(crate) const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
 
 /// Returns the client quotas and SCRAM credentials as key-value settings, grouped by the path of
 /// the znode in which Kafka would store them.
-pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, String>> {
+pub(crate) fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (entity, limits) in &image.client_quotas.entities {
         let Some(path) = quota_path(entity) else {
@@ -60,7 +61,7 @@ fn quota_path(entity: &QuotaEntity) -> Option<String> {
 }
 
 /// Formats a SCRAM credential as Kafka stored it in a user's znode.
-pub fn credential_text(credential: &ScramCredential) -> String {
+pub(crate) fn credential_text(credential: &ScramCredential) -> String {
     let [salt, stored, server] = [
         &credential.salt,
         &credential.stored_key,
@@ -76,7 +77,7 @@ pub fn credential_text(credential: &ScramCredential) -> String {
 /// Converts a SCRAM credential in a user's znode to an AlterUserScramCredentials upsertion. That
 /// request expects the salted password, which znodes do not hold. So `salted_password` carries the
 /// stored key and server key instead, which a negated iteration count signals to the controller.
-pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
+pub(crate) fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
     let part = |name: &str| {
         text.split(',')
             .find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
@@ -98,37 +99,26 @@ pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentia
 /// Percent-encodes an entity's name for use in a znode path. `None`, the default entity, becomes
 /// [`DEFAULT`].
 fn escaped(name: Option<&Str>) -> String {
-    let Some(name) = name else {
-        return DEFAULT.to_owned();
-    };
-    let mut escaped = String::new();
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => {
-                escaped.push(char::from(byte));
-            }
-            other => escaped.push_str(&format!("%{other:02X}")),
-        }
-    }
-    escaped
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+    name.map_or(DEFAULT.to_owned(), |name| {
+        utf8_percent_encode(name, ESCAPED).to_string()
+    })
 }
 
 /// Percent-decodes the name of a configuration entity, such as a user, from one component of a
 /// znode path. Returns `Some(None)` for the default entity, and `None` if the name is malformed.
-pub fn unescaped(part: &str) -> Option<Option<Str>> {
+pub(crate) fn unescaped(part: &str) -> Option<Option<Str>> {
     if part == DEFAULT {
         return Some(None);
     }
 
-    let mut bytes = Vec::new();
-    let mut rest = part;
-    while let Some((plain, after)) = rest.split_once('%') {
-        bytes.extend_from_slice(plain.as_bytes());
-        bytes.push(u8::from_str_radix(after.get(..2)?, 16).ok()?);
-        rest = after.get(2..)?;
+    // The library would keep a malformed escape as it is, where Kafka refuses it.
+    let has_digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2;
+    if !part.split('%').skip(1).all(has_digits) {
+        return None;
     }
-    bytes.extend_from_slice(rest.as_bytes());
-    String::from_utf8(bytes).ok().map(|name| Some(name.into()))
+    let name = percent_decode_str(part).decode_utf8().ok()?;
+    Some(Some(name.as_ref().into()))
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@ mod znodes;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-pub use unapplied::UNAPPLIED;
-pub use verdicts::verdict;
-pub use znodes::changes;
+pub(crate) use unapplied::UNAPPLIED;
+pub(crate) use verdicts::verdict;
+pub(crate) use znodes::changes;
 
 use super::error::Code;
 use super::tree::Tree;
@@ -26,7 +26,7 @@ use crate::metadata::Published;
 /// An update to the znodes that mirror Kafka's cluster metadata: setting, removing or moving a
 /// znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// Create the znode or set its data. Missing parents are created without data.
     Put { path: String, data: Bytes },
     /// Remove the znode and its descendants.
@@ -37,7 +37,7 @@ pub enum Change {
 
 /// A client's write to one of Kafka's znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Write<'a> {
+pub(crate) enum Write<'a> {
     Create { path: &'a str, data: &'a [u8] },
     SetData { path: &'a str, data: &'a [u8] },
     Delete { path: &'a str },
@@ -46,7 +46,7 @@ pub enum Write<'a> {
 /// The decision on a ZooKeeper client's write to one of Kafka's znodes: apply it as usual, turn it
 /// into controller requests, or refuse it.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The write is applied like any other.
     Plain,
     /// These requests, if any, go to the controller one at a time. The znodes then follow the
@@ -91,16 +91,16 @@ const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 
 /// The parents of change notifications. The change has already taken effect, and its notification
 /// is removed after 15 minutes, as in Kafka 2.0.
-pub const NOTIFICATIONS: [&str; 3] = [
+pub(crate) const NOTIFICATIONS: [&str; 3] = [
     "/config/changes",
     "/kafka-acl-changes",
     "/kafka-acl-extended-changes",
 ];
-pub const NOTIFICATION_MS: i64 = 15 * 60_000;
+pub(crate) const NOTIFICATION_MS: i64 = 15 * 60_000;
 
 /// Tells whether `path` is one of the znodes that represent Kafka's metadata. A client's write to
 /// such a znode may be refused, or turned into a request to the controller.
-pub fn is_kafkas(path: &str) -> bool {
+pub(crate) fn is_kafkas(path: &str) -> bool {
     let mut roots = MIRRORED
         .iter()
         .chain(&unapplied::MIRRORED_LATER)
@@ -139,7 +139,7 @@ fn is_in_subtree(path: &str, root: &str) -> bool {
 
 /// Returns the znode changes that make `tree` mirror the cluster metadata `after`, including the
 /// removal of stale znodes.
-pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
+pub(crate) fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
     let changes = changes(None, after);
     let mut wanted = BTreeSet::new();
     for change in &changes {
@@ -167,13 +167,13 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
 
 /// Tells whether a change creates one of the znodes with which a ZooKeeper client asks the Kafka
 /// controller to act.
-pub fn is_left(change: &transaction::Change) -> bool {
+pub(crate) fn is_left(change: &transaction::Change) -> bool {
     matches!(change, transaction::Change::Create { path, .. } if ASKING.iter().any(|root| is_in_subtree(path, root)))
 }
 
 /// Tells whether any legacy consumer is registered under `/consumers`. Kafka's old consumer,
 /// shipped up to 1.1, kept its group membership in ZooKeeper.
-pub fn has_consumers(tree: &Tree) -> bool {
+pub(crate) fn has_consumers(tree: &Tree) -> bool {
     let is_one = |path: &str| {
         matches!(
             path.split('/').collect::<Vec<_>>()[..],
@@ -185,7 +185,7 @@ pub fn has_consumers(tree: &Tree) -> bool {
 
 /// Returns the paths of the admin znodes that the controller has yet to act on. Clients create such
 /// znodes to request a topic's deletion or a preferred leader election.
-pub fn left(tree: &Tree) -> Vec<String> {
+pub(crate) fn left(tree: &Tree) -> Vec<String> {
     let topics = tree
         .children(DELETE_TOPICS)
         .map(|name| format!("{DELETE_TOPICS}/{name}"));

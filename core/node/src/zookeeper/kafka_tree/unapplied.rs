@@ -6,16 +6,16 @@
 use super::{Change, FEATURE, IPS, PRODUCER_ID_BLOCK, TOKENS, acls, is_in_subtree};
 use crate::zookeeper::tree::Tree;
 
-pub const UNAPPLIED: &str = "/zookeeper/unapplied";
+pub(crate) const UNAPPLIED: &str = "/zookeeper/unapplied";
 /// Exists once the metadata has been shown below [`MIRRORED_LATER`]. Its data is a version.
-pub const MARK: &str = "/zookeeper/kafka_mirror";
+pub(crate) const MARK: &str = "/zookeeper/kafka_mirror";
 /// The subtrees that earlier releases did not mirror.
-pub const MIRRORED_LATER: [&str; 3] = [acls::LITERAL_ROOT, acls::EXTENDED_ROOT, IPS];
+pub(crate) const MIRRORED_LATER: [&str; 3] = [acls::LITERAL_ROOT, acls::EXTENDED_ROOT, IPS];
 
 /// Returns the changes that move obsolete znodes below the path `UNAPPLIED`, where they have no
 /// effect. They hold ACLs, IP quotas, tokens and the like, which an earlier Ottla release stored
 /// but ignored. Enforcing them after an upgrade could grant rights or lock clients out.
-pub fn set_aside(tree: &Tree) -> Vec<Change> {
+pub(crate) fn set_aside(tree: &Tree) -> Vec<Change> {
     if tree.get(MARK).is_some() {
         return Vec::new();
     }
@@ -45,7 +45,7 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
 /// Prepends a write of the marker znode `MARK` to `changes`, if they write ACL or IP quota znodes.
 /// The marker certifies that such znodes reflect the cluster metadata. An earlier release stored
 /// them without enforcing them, so they are moved aside if it is missing.
-pub fn mark(changes: &mut Vec<Change>) {
+pub(crate) fn mark(changes: &mut Vec<Change>) {
     let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_in_subtree(path, root));
     if changes
         .iter()

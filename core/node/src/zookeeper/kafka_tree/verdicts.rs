@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_base::json::Json;
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 use ottla_protocol::messages::alter_client_quotas_request::{
@@ -27,6 +26,7 @@ use ottla_protocol::messages::create_topics_request::{
 };
 use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use serde_json::Value;
 
 use super::configs::{
     CLIENT_ID, DEFAULT, IP, MECHANISMS, USER, credential_text, unescaped, upsertion,
@@ -43,7 +43,7 @@ const TIMEOUT_MS: i32 = 30_000;
 /// Decides what a ZooKeeper client's write to a Kafka znode should do, such as become a controller
 /// request or simply be stored. The `znode` callback reads other paths, such as the config that a
 /// client writes before it creates a topic.
-pub fn verdict(
+pub(crate) fn verdict(
     image: &MetadataImage,
     write: &Write<'_>,
     znode: &dyn Fn(&str) -> Option<Bytes>,
@@ -133,33 +133,18 @@ fn single_request_verdict(request: ControllerRequest) -> Verdict {
 }
 
 /// Parses a znode's data as JSON; `None` if it is malformed.
-fn json(data: &[u8]) -> Option<Json> {
-    Json::parse(std::str::from_utf8(data).ok()?)
+fn json(data: &[u8]) -> Option<Value> {
+    serde_json::from_slice::<Value>(data).ok()
 }
 
-/// Parses a JSON number as `N`; `None` if the value is not such a number.
-fn number<N: std::str::FromStr>(value: &Json) -> Option<N> {
-    let Json::Word(word) = value else { return None };
-    word.parse().ok()
-}
-
-/// Returns the contents of a JSON string; `None` for any other value.
-fn text(value: &Json) -> Option<Str> {
-    let Json::Text(text) = value else { return None };
-    Some(text.as_str().into())
-}
-
-/// Returns the elements of a JSON array; `None` for any other value.
-fn items(value: &Json) -> Option<&[Json]> {
-    let Json::List(items) = value else {
-        return None;
-    };
-    Some(items)
+/// Returns a JSON number that fits 32 bits; `None` for any other value.
+fn number(value: &Value) -> Option<i32> {
+    value.as_i64()?.try_into().ok()
 }
 
 /// Parses a JSON array of broker ids.
-fn ids(value: &Json) -> Option<Vec<i32>> {
-    items(value)?.iter().map(number).collect()
+fn ids(value: &Value) -> Option<Vec<i32>> {
+    value.as_array()?.iter().map(number).collect()
 }
 
 /// Translates a ZooKeeper client's write of `data` to a topic's znode into a request to create the
@@ -172,18 +157,19 @@ fn decide_topic_write(
     znode: &dyn Fn(&str) -> Option<Bytes>,
 ) -> Option<Verdict> {
     let data = json(data)?;
-    let Json::Object(members) = data.get("partitions")? else {
+    let Value::Object(members) = data.get("partitions")? else {
         return None;
     };
 
     // Kafka's controller kept running reassignments there (KIP-455).
-    let is_filled = |name| matches!(data.get(name), Some(Json::Object(moves)) if !moves.is_empty());
+    let is_filled =
+        |name| matches!(data.get(name), Some(Value::Object(moves)) if !moves.is_empty());
     if is_filled("adding_replicas") || is_filled("removing_replicas") {
         return None;
     }
 
     let partition =
-        |(index, replicas): &(String, Json)| Some((index.parse().ok()?, ids(replicas)?));
+        |(index, replicas): (&String, &Value)| Some((index.parse().ok()?, ids(replicas)?));
     let placed: BTreeMap<i32, Vec<i32>> = members.iter().map(partition).collect::<Option<_>>()?;
     match image.topic(name) {
         Some(topic) => decide_added_partitions(topic, placed),
@@ -262,12 +248,12 @@ fn decide_added_partitions(
 /// `{"version":1,"config":{…}}`.
 fn parse_config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
     let data = json(data)?;
-    let Json::Object(members) = data.get("config")? else {
+    let Value::Object(members) = data.get("config")? else {
         return None;
     };
     members
         .iter()
-        .map(|(key, value)| Some((key.as_str().into(), text(value)?)))
+        .map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into())))
         .collect()
 }
 
@@ -402,13 +388,13 @@ fn take_credential_requests(
 
 /// Parses `{"partitions":[{"topic":…,"partition":…}]}` and groups the entries by topic. Each is
 /// returned as its partition index and its whole JSON object.
-fn parse_partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Json)>>> {
-    let mut topics: BTreeMap<Str, Vec<(i32, Json)>> = BTreeMap::new();
+fn parse_partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Value)>>> {
+    let mut topics: BTreeMap<Str, Vec<(i32, Value)>> = BTreeMap::new();
     let document = json(data)?;
-    for item in items(document.get("partitions")?)? {
+    for item in document.get("partitions")?.as_array()? {
         let place = (number(item.get("partition")?)?, item.clone());
         topics
-            .entry(text(item.get("topic")?)?)
+            .entry(item.get("topic")?.as_str()?.into())
             .or_default()
             .push(place);
     }
@@ -420,7 +406,7 @@ fn parse_partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Json)>>> {
 fn decide_reassignment(data: &[u8]) -> Option<Verdict> {
     let mut topics = Vec::new();
     for (name, partitions) in parse_partitions(data)? {
-        let one = |(partition_index, item): (i32, Json)| {
+        let one = |(partition_index, item): (i32, Value)| {
             Some(ReassignablePartition {
                 partition_index,
                 replicas: Some(ids(item.get("replicas")?)?),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_base::json::quoted;
+use serde_json::json;
 
 use super::configs::{DEFAULT, of_clients};
 use super::{Change, acls, unapplied};
@@ -31,7 +31,7 @@ const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Returns the changes that update Kafka's znodes from the metadata `before` to `after`. If
 /// `before` is `None`, the changes write every znode.
-pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
+pub(crate) fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
     let image = &after.image;
     let empty = MetadataImage::default();
     let everything = MetadataDelta::everything(image);
@@ -40,7 +40,7 @@ pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change>
         Some(before) => (before, &after.delta),
         None => {
             changes.extend(ROOTS.map(|path| put(path, String::new())));
-            let id = quoted(&image.cluster_id);
+            let id = json!(image.cluster_id);
             changes.push(put(
                 "/cluster/id",
                 format!(r#"{{"version":"1","id":{id}}}"#),
@@ -169,25 +169,25 @@ fn registration_json(broker: &BrokerRegistration) -> String {
     let protocols = broker.endpoints.iter().map(|endpoint| {
         format!(
             "{}:{}",
-            quoted(&endpoint.name),
-            quoted(protocol(endpoint.security_protocol).unwrap_or_default())
+            json!(endpoint.name),
+            json!(protocol(endpoint.security_protocol).unwrap_or_default())
         )
     });
 
     let addresses = broker.endpoints.iter();
     let addresses =
-        addresses.map(|one| quoted(&format!("{}://{}:{}", one.name, one.host, one.port)));
+        addresses.map(|one| json!(format!("{}://{}:{}", one.name, one.host, one.port)).to_string());
     let plain = broker
         .endpoints
         .iter()
         .find(|endpoint| endpoint.security_protocol == 0);
-    let (host, port) = plain.map_or(("null".to_owned(), -1), |one| {
-        (quoted(&one.host), i32::from(one.port))
+    let (host, port) = plain.map_or((json!(null), -1), |one| {
+        (json!(one.host), i32::from(one.port))
     });
     let rack = broker
         .rack
         .as_ref()
-        .map_or_else(String::new, |rack| format!(r#""rack":{},"#, quoted(rack)));
+        .map_or_else(String::new, |rack| format!(r#""rack":{},"#, json!(rack)));
     format!(
         r#"{{"listener_security_protocol_map":{{{}}},"endpoints":[{}],{rack}"jmx_port":-1,"host":{host},"timestamp":"0","port":{port},"version":4}}"#,
         protocols.collect::<Vec<_>>().join(","),
@@ -280,7 +280,7 @@ fn put_config(image: &MetadataImage, resource: ConfigResource) -> Change {
 fn config_text(values: &BTreeMap<String, String>) -> String {
     let values = values
         .iter()
-        .map(|(key, value)| format!("{}:{}", quoted(key), quoted(value)));
+        .map(|(key, value)| format!("{}:{}", json!(key), json!(value)));
     format!(
         r#"{{"version":1,"config":{{{}}}}}"#,
         values.collect::<Vec<_>>().join(",")
@@ -332,7 +332,7 @@ fn reassignments_change(image: &MetadataImage) -> Change {
                 .iter()
                 .filter(|id| !partition.removing_replicas.contains(id));
             let replicas = json_array(&replicas.copied().collect::<Vec<_>>());
-            let topic = quoted(&topic.name);
+            let topic = json!(topic.name);
             moving.push(format!(
                 r#"{{"topic":{topic},"partition":{index},"replicas":{replicas}}}"#
             ));

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::{Decoder, Encoder, Message as _, Request, ResponseHeader, encode_request};
+use ottla_record::Compressors;
 
 use super::super::ZooKeeperEvent;
 use super::super::jute::{Reader, Writer};
@@ -24,7 +24,7 @@ use crate::quorum::{FormatOptions, format};
 /// The frames that a client has received but not read.
 type Inbox = VecDeque<Bytes>;
 
-pub struct Server {
+pub(crate) struct Server {
     pub store: MemoryStore,
     pub now: Now,
     config: Arc<BrokerConfig>,
@@ -34,13 +34,13 @@ pub struct Server {
     /// Syncs that are asked for and not done.
     pub syncs: VecDeque<SyncCompletion>,
     /// Whether they are done at once.
-    pub syncs_at_once: bool,
+    pub(crate) syncs_at_once: bool,
     next_connection: u64,
 }
 
 /// A reply: its header, and what follows.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub xid: i32,
     pub zxid: i64,
     pub error: i32,
@@ -49,7 +49,7 @@ pub struct Reply {
 
 /// An open session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Session {
+pub(crate) struct Session {
     pub connection: ConnectionId,
     pub id: i64,
     pub timeout_ms: i32,
@@ -57,7 +57,7 @@ pub struct Session {
 }
 
 impl Server {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::start_as(BrokerConfig {
             ottla_zookeeper_4lw_commands_whitelist: vec!["*".to_owned()],
             ottla_zookeeper_listeners: vec!["127.0.0.1:2181".to_owned()],
@@ -65,7 +65,7 @@ impl Server {
         })
     }
 
-    pub fn start_as(config: BrokerConfig) -> Self {
+    pub(crate) fn start_as(config: BrokerConfig) -> Self {
         let mut store = MemoryStore::default();
         let now = Now {
             monotonic: Instant(0),
@@ -114,7 +114,7 @@ impl Server {
     }
 
     /// The process is killed and another started: what was appended is there.
-    pub fn restart(self) -> Self {
+    pub(crate) fn restart(self) -> Self {
         let now = Now {
             monotonic: Instant(0),
             wall: self.now.wall + 1_000,
@@ -123,7 +123,7 @@ impl Server {
         Self::start_on(self.config, self.store, now)
     }
 
-    pub fn handle(&mut self, event: ZooKeeperEvent) {
+    pub(crate) fn handle(&mut self, event: ZooKeeperEvent) {
         self.drive(|node, cx| node.deliver(cx, Message::ZooKeeper(event)));
     }
 
@@ -172,14 +172,14 @@ impl Server {
     }
 
     /// Everything that was asked for is on the disk.
-    pub fn sync(&mut self) {
+    pub(crate) fn sync(&mut self) {
         while let Some(then) = self.syncs.pop_front() {
             self.drive(|node, cx| node.deliver(cx, synced(then, SyncOutcome::Done)));
         }
     }
 
     /// Advances the clock, and ticks the node at each deadline.
-    pub fn pass(&mut self, ms: i64) {
+    pub(crate) fn pass(&mut self, ms: i64) {
         let until = self.now.monotonic.plus_ms(ms);
         while let Some(due) = self.node.deadline().filter(|due| *due <= until) {
             let due = due.max(self.now.monotonic);
@@ -191,7 +191,7 @@ impl Server {
         self.now.monotonic = until;
     }
 
-    pub fn connect(&mut self) -> ConnectionId {
+    pub(crate) fn connect(&mut self) -> ConnectionId {
         self.next_connection += 1;
         let connection = ConnectionId(self.next_connection);
         self.handle(ZooKeeperEvent::Connected {
@@ -201,7 +201,7 @@ impl Server {
         connection
     }
 
-    pub fn send(&mut self, connection: ConnectionId, frame: Vec<u8>) {
+    pub(crate) fn send(&mut self, connection: ConnectionId, frame: Vec<u8>) {
         self.handle(ZooKeeperEvent::Received {
             connection,
             frame: frame.into(),
@@ -209,11 +209,15 @@ impl Server {
     }
 
     /// Asks the broker, on a connection of its own; nothing, if that is closed.
-    pub fn ask_broker<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+    pub(crate) fn ask_broker<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> Option<R::Response> {
         self.ask_at("PLAINTEXT", version, request)
     }
 
-    pub fn ask_at<R: Request>(
+    pub(crate) fn ask_at<R: Request>(
         &mut self,
         listener: &str,
         version: i16,
@@ -237,7 +241,7 @@ impl Server {
     }
 
     /// Asks for a session: a new one, or this.
-    pub fn open(
+    pub(crate) fn open(
         &mut self,
         last_zxid_seen: i64,
         timeout_ms: i32,
@@ -248,7 +252,7 @@ impl Server {
     }
 
     /// Opens or resumes a session as a client that has yet to log in.
-    pub fn open_without_login(&mut self, old: Option<Session>) -> Option<Session> {
+    pub(crate) fn open_without_login(&mut self, old: Option<Session>) -> Option<Session> {
         self.next_connection += 1;
         let connection = ConnectionId(self.next_connection);
         self.handle(ZooKeeperEvent::ConnectedWithoutLogin {
@@ -292,16 +296,16 @@ impl Server {
         })
     }
 
-    pub fn session(&mut self) -> Session {
+    pub(crate) fn session(&mut self) -> Session {
         self.open(0, 10_000, None).unwrap()
     }
 
     /// The next frame that a client got, with its length in front.
-    pub fn received(&mut self, connection: ConnectionId) -> Option<Bytes> {
+    pub(crate) fn received(&mut self, connection: ConnectionId) -> Option<Bytes> {
         self.inboxes.get_mut(&connection)?.pop_front()
     }
 
-    pub fn next_reply(&mut self, of: Session) -> Option<Reply> {
+    pub(crate) fn next_reply(&mut self, of: Session) -> Option<Reply> {
         let frame = self.received(of.connection)?;
         let mut reader = Reader::new(&frame);
         assert_eq!(usize::try_from(reader.int().unwrap()), Ok(frame.len() - 4));
@@ -317,14 +321,14 @@ impl Server {
     }
 
     /// Sends a request and does not look at the answer.
-    pub fn post(&mut self, of: Session, xid: i32, op: i32, write: impl FnOnce(&mut Writer)) {
+    pub(crate) fn post(&mut self, of: Session, xid: i32, op: i32, write: impl FnOnce(&mut Writer)) {
         let mut frame = Writer::default();
         write(frame.int(xid).int(op));
         self.send(of.connection, frame.into_bytes());
     }
 
     /// Sends one and takes the answer, which comes at once: the body, or the error.
-    pub fn ask(
+    pub(crate) fn ask(
         &mut self,
         of: Session,
         op: i32,
@@ -341,13 +345,13 @@ impl Server {
     }
 
     /// Creates a znode that everybody may do everything with: its path.
-    pub fn create(&mut self, of: Session, path: &str, mode: i32) -> Result<String, i32> {
+    pub(crate) fn create(&mut self, of: Session, path: &str, mode: i32) -> Result<String, i32> {
         let body = self.ask(of, op::CREATE, |frame| create(frame, path, mode))?;
         Ok(Reader::new(&body).string().unwrap().to_owned())
     }
 
     /// Creates one with this data.
-    pub fn write(&mut self, of: Session, path: &str, data: &str) -> Result<(), i32> {
+    pub(crate) fn write(&mut self, of: Session, path: &str, data: &str) -> Result<(), i32> {
         let open =
             |frame: &mut Writer, perms| _ = frame.int(perms).string("world").string("anyone");
         self.ask(of, op::CREATE, |frame| {
@@ -360,26 +364,32 @@ impl Server {
         .map(|_| ())
     }
 
-    pub fn set(&mut self, of: Session, path: &str, data: &[u8], version: i32) -> Result<(), i32> {
+    pub(crate) fn set(
+        &mut self,
+        of: Session,
+        path: &str,
+        data: &[u8],
+        version: i32,
+    ) -> Result<(), i32> {
         self.ask(of, op::SET_DATA, |frame| {
             _ = frame.string(path).buffer(Some(data)).int(version);
         })
         .map(|_| ())
     }
 
-    pub fn delete(&mut self, of: Session, path: &str) -> Result<(), i32> {
+    pub(crate) fn delete(&mut self, of: Session, path: &str) -> Result<(), i32> {
         self.ask(of, op::DELETE, |frame| _ = frame.string(path).int(-1))
             .map(|_| ())
     }
 
-    pub fn exists(&mut self, of: Session, path: &str, watch: bool) -> bool {
+    pub(crate) fn exists(&mut self, of: Session, path: &str, watch: bool) -> bool {
         self.ask(of, op::EXISTS, |frame| {
             _ = frame.string(path).boolean(watch);
         })
         .is_ok()
     }
 
-    pub fn get(&mut self, of: Session, path: &str) -> Result<Vec<u8>, i32> {
+    pub(crate) fn get(&mut self, of: Session, path: &str) -> Result<Vec<u8>, i32> {
         let body = self.ask(of, op::GET_DATA, |frame| {
             _ = frame.string(path).boolean(false);
         })?;
@@ -390,7 +400,7 @@ impl Server {
             .to_vec())
     }
 
-    pub fn children(&mut self, of: Session, path: &str) -> Vec<String> {
+    pub(crate) fn children(&mut self, of: Session, path: &str) -> Vec<String> {
         let body = self
             .ask(of, op::GET_CHILDREN, |frame| {
                 _ = frame.string(path).boolean(false);
@@ -403,7 +413,7 @@ impl Server {
 }
 
 /// The body of a create.
-pub fn create(frame: &mut Writer, path: &str, mode: i32) {
+pub(crate) fn create(frame: &mut Writer, path: &str, mode: i32) {
     frame.string(path).buffer(Some(b"data"));
     frame.vector([31].into_iter(), |frame, perms| {
         _ = frame.int(perms).string("world").string("anyone");

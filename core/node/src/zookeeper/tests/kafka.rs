@@ -13,7 +13,7 @@ fn text(server: &mut Server, of: Session, path: &str) -> String {
     String::from_utf8(server.get(of, path).unwrap()).unwrap()
 }
 
-pub fn create_topic(server: &mut Server, of: Session, name: &str) {
+pub(crate) fn create_topic(server: &mut Server, of: Session, name: &str) {
     let config = r#"{"version":1,"config":{"retention.ms":"1000"}}"#;
     server
         .write(of, &format!("/config/topics/{name}"), config)

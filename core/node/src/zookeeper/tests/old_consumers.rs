@@ -1,6 +1,5 @@
 //! The responses that brokers give only to consumers that keep their group in ZooKeeper.
 
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, legacy};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
@@ -9,6 +8,7 @@ use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use ottla_protocol::{Bytes, ErrorCode, Records};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, legacy};
 
 use super::harness::Server;
 use super::kafka::create_topic;

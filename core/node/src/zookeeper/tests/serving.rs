@@ -111,7 +111,7 @@ fn all_of_a_multi_happens_or_nothing() {
     };
     assert_eq!(errors(&multi(&mut server, 5).unwrap()), [0, -103, -2]);
     assert!(!server.exists(session, "/a", false));
-    assert_eq!(errors(&multi(&mut server, 0).unwrap()), []);
+    assert!(errors(&multi(&mut server, 0).unwrap()).is_empty());
     assert_eq!(server.get(session, "/a").unwrap(), b"b");
 }
 

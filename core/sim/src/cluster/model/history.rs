@@ -6,8 +6,8 @@ use std::ops::Range;
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_log::record::{Batch, Compressors, EndTxnMarker, Record};
 use ottla_protocol::Str;
+use ottla_record::{Batch, Compressors, EndTxnMarker, Record};
 
 use super::number_of;
 use crate::agenda::Digest;
@@ -15,23 +15,23 @@ use crate::agenda::Digest;
 /// The simulator's account of all records that one partition has committed. It also tracks why a
 /// replica may rightly lack some, such as retention, DeleteRecords or compaction.
 #[derive(Clone, Debug)]
-pub struct History {
+pub(crate) struct History {
     pub id: TopicIdPartition,
     pub name: TopicPartition,
     pub policy: Policy,
     /// The records, indexed by offset.
     pub entries: Vec<Entry>,
     /// Retention or DeleteRecords explains the absence of each record below this offset.
-    pub removable_below: i64,
+    pub(crate) removable_below: i64,
     /// By node: the offset of the last DeleteRecords that was acknowledged while it was electable.
-    pub deleted_below: BTreeMap<i32, i64>,
+    pub(crate) deleted_below: BTreeMap<i32, i64>,
     /// The offsets of the batches that were damaged on one replica.
     pub damaged: BTreeSet<i64>,
     /// The offsets whose records were lost, or deleted before the model saw them. Later records
     /// may have taken them.
     pub lost: Vec<Range<i64>>,
     /// The offsets of lost records that later records have outlived.
-    pub holes: BTreeSet<i64>,
+    pub(crate) holes: BTreeSet<i64>,
     /// By key: the offset of its newest committed record.
     newest: BTreeMap<u64, i64>,
     /// By producer id: the offsets of its open transaction.
@@ -43,7 +43,7 @@ pub struct History {
 /// One record in the simulator's model of a partition's log, with its offset, a digest of its
 /// contents and its transaction's outcome.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub offset: i64,
     pub kind: Kind,
     pub fate: Fate,
@@ -63,7 +63,7 @@ pub struct Entry {
 
 /// The kind of a log record: a value, a tombstone or a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Value,
     Tombstone,
     Marker { is_commit: bool },
@@ -71,7 +71,7 @@ pub enum Kind {
 
 /// The state of a record's transaction. A record outside of transactions counts as committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fate {
+pub(crate) enum Fate {
     Open,
     Committed,
     Aborted,
@@ -81,9 +81,9 @@ pub enum Fate {
 /// simulation's checks use these rather than the current settings, since a node may learn of a
 /// change late.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Policy {
-    pub compacts: bool,
-    pub has_local_retention: bool,
+pub(crate) struct Policy {
+    pub(crate) compacts: bool,
+    pub(crate) has_local_retention: bool,
     retention_ms: Option<u64>,
     retention_bytes: Option<u64>,
     delete_retention_ms: Option<u64>,
@@ -94,7 +94,7 @@ impl Policy {
     /// topic's new `settings`. The model keeps the lowest retention limits ever set, and whether
     /// compaction was ever on. Default limits are ignored, since no simulation runs long enough to
     /// reach them.
-    pub fn widen(&mut self, settings: &BTreeMap<Str, Str>) {
+    pub(crate) fn widen(&mut self, settings: &BTreeMap<Str, Str>) {
         let number = |key: &str| {
             settings
                 .get(key)
@@ -117,7 +117,7 @@ impl Policy {
 
 impl History {
     /// Creates the simulator's empty history of the records that one partition has committed.
-    pub fn new(id: TopicIdPartition, name: TopicPartition) -> Self {
+    pub(crate) fn new(id: TopicIdPartition, name: TopicPartition) -> Self {
         Self {
             id,
             name,
@@ -135,18 +135,18 @@ impl History {
     }
 
     /// Returns the offset after the last committed record.
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.entries.len() as i64
     }
 
     /// Returns the committed records in this range of offsets.
-    pub fn between(&self, offsets: Range<i64>) -> &[Entry] {
+    pub(crate) fn between(&self, offsets: Range<i64>) -> &[Entry] {
         let end = offsets.end.clamp(0, self.end());
         &self.entries[offsets.start.clamp(0, end) as usize..end as usize]
     }
 
     /// Returns the total size of the committed batches from `offset` on.
-    pub fn bytes_from(&self, offset: i64) -> u64 {
+    pub(crate) fn bytes_from(&self, offset: i64) -> u64 {
         self.between(offset..self.end())
             .iter()
             .map(|entry| entry.batch_bytes)
@@ -155,7 +155,7 @@ impl History {
 
     /// Returns the lowest offset of a record in an open transaction, ignoring records that may have
     /// been deleted from the log.
-    pub fn first_open(&self) -> Option<i64> {
+    pub(crate) fn first_open(&self) -> Option<i64> {
         self.open
             .values()
             .flatten()
@@ -166,7 +166,7 @@ impl History {
 
     /// Returns the first offset of an open transaction whose commit or abort marker has not been
     /// seen on any replica. Records that may have been removed are ignored.
-    pub fn first_undecided(&self) -> Option<i64> {
+    pub(crate) fn first_undecided(&self) -> Option<i64> {
         let undecided = self
             .open
             .iter()
@@ -182,7 +182,7 @@ impl History {
     /// A marker above the high watermark counts, since a reopened log applies it, as in Apache
     /// Kafka. Even if that marker is truncated later, the outcome stands: the coordinator stored it
     /// first.
-    pub fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
+    pub(crate) fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
         for entry in records {
             let first = self
                 .open
@@ -198,7 +198,7 @@ impl History {
 
     /// Returns the state of a record's transaction: open, committed or aborted. A commit or abort
     /// marker counts as soon as it is written, even before the high watermark passes it.
-    pub fn decided_fate(&self, entry: &Entry) -> Fate {
+    pub(crate) fn decided_fate(&self, entry: &Entry) -> Fate {
         match (entry.fate, self.verdicts.get(&entry.producer_id)) {
             (Fate::Open, Some(true)) => Fate::Committed,
             (Fate::Open, Some(false)) => Fate::Aborted,
@@ -208,7 +208,7 @@ impl History {
 
     /// Appends a record or transaction marker to the history, and updates the open transactions and
     /// each key's newest offset.
-    pub fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: Entry) {
         match (entry.kind, entry.fate) {
             _ if self.holes.contains(&entry.offset) => {}
             (Kind::Marker { is_commit }, _) => self.end_transaction(&entry, is_commit),
@@ -225,7 +225,7 @@ impl History {
     }
 
     /// Forgets the records from `end` on. The history must have no transactions.
-    pub fn truncate(&mut self, end: i64) {
+    pub(crate) fn truncate(&mut self, end: i64) {
         self.lost.push(end..self.end());
         self.holes.retain(|offset| *offset < end);
         self.entries.truncate(end as usize);
@@ -234,7 +234,7 @@ impl History {
 
     /// Forgets the record at `offset`, which may be the next one, and keeps those after it. Unless
     /// it is the next one, the history must have no transactions.
-    pub fn add_hole(&mut self, offset: i64) {
+    pub(crate) fn add_hole(&mut self, offset: i64) {
         if !self.holes.insert(offset) {
             return;
         }
@@ -256,7 +256,7 @@ impl History {
 
     /// Tells whether a record at this offset was lost. A consumer that has read it may pass the
     /// record that has taken its place, or be reset.
-    pub fn was_lost(&self, offset: i64) -> bool {
+    pub(crate) fn was_lost(&self, offset: i64) -> bool {
         self.lost.iter().any(|lost| lost.contains(&offset))
     }
 
@@ -281,7 +281,7 @@ impl History {
 
     /// Returns the offset of the tombstone that deletes the committed record `entry`. Returns
     /// `None` if the key's newest record is not a tombstone, or `entry` is not a committed value.
-    pub fn tombstone_of(&self, entry: &Entry) -> Option<i64> {
+    pub(crate) fn tombstone_of(&self, entry: &Entry) -> Option<i64> {
         let newest = &self.entries[*self.newest.get(&entry.key)? as usize];
         let is_visible = entry.kind == Kind::Value && entry.fate == Fate::Committed;
         (is_visible && newest.kind == Kind::Tombstone).then_some(newest.offset)
@@ -289,7 +289,7 @@ impl History {
 
     /// Tells whether the record `entry` may rightly be missing from the log, through retention, a
     /// deletion or compaction.
-    pub fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
+    pub(crate) fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
         let has_expired =
             entry.kind != Kind::Value && entry.is_older(self.policy.delete_retention_ms, now);
         let is_obsolete = || match self.decided_fate(entry) {
@@ -321,7 +321,7 @@ impl History {
     /// Lists the records in `offsets` that every consumer must receive. It leaves out transaction
     /// markers, aborted records, successors of lost records, and records that may have been removed
     /// by `now`.
-    pub fn owed(&self, offsets: Range<i64>, now: Timestamp) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn owed(&self, offsets: Range<i64>, now: Timestamp) -> impl Iterator<Item = &Entry> {
         let is_data = |entry: &Entry| {
             self.decided_fate(entry) != Fate::Aborted && !matches!(entry.kind, Kind::Marker { .. })
         };
@@ -334,7 +334,12 @@ impl History {
     /// according to the simulation's model. The size compared with `retention.bytes` is the
     /// modelled size plus `uncommitted_bytes`, or the replica's actual `local_bytes` if larger.
     /// Compaction can enlarge a batch beyond the model.
-    pub fn first_retained(&self, now: Timestamp, uncommitted_bytes: u64, local_bytes: u64) -> i64 {
+    pub(crate) fn first_retained(
+        &self,
+        now: Timestamp,
+        uncommitted_bytes: u64,
+        local_bytes: u64,
+    ) -> i64 {
         let mut bytes_after = self.bytes_from(self.removable_below) + uncommitted_bytes;
         for entry in self.between(self.removable_below..self.end()) {
             bytes_after -= entry.batch_bytes;
@@ -420,7 +425,7 @@ impl Entry {
 }
 
 /// Decodes the records of a batch. A damaged batch has none.
-pub fn entries(batch: &Batch) -> Vec<Entry> {
+pub(crate) fn entries(batch: &Batch) -> Vec<Entry> {
     let records = batch
         .check_crc()
         .ok()

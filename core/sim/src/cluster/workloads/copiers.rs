@@ -35,7 +35,7 @@ type Copies = BTreeMap<RecordLocation, Vec<usize>>;
 
 /// The workload that copies one topic to another exactly once.
 #[derive(Clone, Debug)]
-pub struct Copiers {
+pub(crate) struct Copiers {
     workers: Vec<Worker>,
     copies: Copies,
     started_at: Timestamp,
@@ -56,7 +56,7 @@ struct Worker {
 
 impl Copiers {
     /// Starts the simulated clients that copy records from one topic to another.
-    pub fn start(run: &mut Scenario) -> Self {
+    pub(crate) fn start(run: &mut Scenario) -> Self {
         let workers = SLOTS
             .map(|slot| Worker::start(run, slot, slot.into()))
             .into();
@@ -69,14 +69,14 @@ impl Copiers {
 
     /// Advances each simulated worker that copies records in transactions, and drops the workers
     /// that have exited. Their transactions are recorded in `attempts`.
-    pub fn poll(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
         self.workers
             .retain_mut(|worker| worker.work(run, attempts, &mut self.copies));
     }
 
     /// Starts a successor to a random worker. Unless `is_killed`, the old producer lives on as a
     /// zombie.
-    pub fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
+    pub(crate) fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
         let slot = one_of(&mut run.rng, &SLOTS);
         let index = self
             .workers
@@ -98,7 +98,7 @@ impl Copiers {
     /// Checks that the exactly-once workload committed at most one copy of each input record.
     /// Duplicates are excused where the group may have lost its position: through offset expiry,
     /// deletion of the topic, or an offset below a leader's log start offset.
-    pub fn inspect(&self, run: &mut Scenario) {
+    pub(crate) fn inspect(&self, run: &mut Scenario) {
         if run.may_offsets_expire(self.started_at) || run.model.was_deleted(INPUT) {
             return;
         }
@@ -124,7 +124,7 @@ impl Copiers {
 
     /// Explains why the simulated exactly-once copy between two topics is unfinished: a transaction
     /// is still open, or a record is not copied yet. Returns `None` once it is finished.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         if let Some(worker) = self
             .workers
             .iter()
@@ -339,7 +339,7 @@ fn join(run: &mut Scenario, slot: &str) -> Reader {
 
 /// Sets the copy workers' producer epochs close to `i16::MAX`, to test epoch exhaustion. It writes
 /// their state to the transaction log and restarts the brokers.
-pub fn use_up_epochs(run: &mut Scenario) {
+pub(crate) fn use_up_epochs(run: &mut Scenario) {
     let mut config = Sender::config(run);
     config.session.client_id = "__admin_client".into();
     let mut writer = Producer::new(config, run.rng.fork());

@@ -1,5 +1,6 @@
 //! Groups of the classic and the consumer protocol, which read all topics.
 
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig};
 use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
@@ -19,7 +20,7 @@ const LEAVING_US: u64 = 300_000;
 /// A simulated consumer group that reads all topics, with its members and the records that they
 /// have read.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     pub id: &'static str,
     size: usize,
     protocols: Protocols,
@@ -27,7 +28,7 @@ pub struct Group {
     members_started: usize,
     read: BTreeSet<RecordLocation>,
     /// By generation and partition: the number of the member that has owned it.
-    owners: BTreeMap<(i32, (Str, i32)), usize>,
+    owners: BTreeMap<(i32, TopicPartition), usize>,
     /// The members are leaving, and the group is deleted at this time.
     deletion_at_us: Option<u64>,
 }
@@ -44,7 +45,7 @@ struct Member {
 impl Group {
     /// Creates the consumer groups that the run's features call for. Their members are started by
     /// later polls.
-    pub fn start_all(run: &Scenario) -> Vec<Self> {
+    pub(crate) fn start_all(run: &Scenario) -> Vec<Self> {
         let protocols = match (
             run.plan.has(Feature::ClassicGroups),
             run.plan.has(Feature::ConsumerGroups),
@@ -80,7 +81,7 @@ impl Group {
 
     /// Polls the group's members, replaces missing ones, and requests the group's deletion if that
     /// is due.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         let deletion = Operation::DeleteGroup(self.id);
         if self
             .deletion_at_us
@@ -183,7 +184,7 @@ impl Group {
         &mut self,
         run: &mut Scenario,
         member: &mut Member,
-        partitions: Vec<(Str, i32)>,
+        partitions: Vec<TopicPartition>,
     ) {
         // An empty group restarts its generations if it changes its protocol, expires or is
         // deleted. A power loss may undo some.
@@ -226,7 +227,7 @@ impl Group {
     }
 
     /// Kills a random member about half of the time. A later poll starts its replacement.
-    pub fn maybe_replace_member(&mut self, run: &mut Scenario) {
+    pub(crate) fn maybe_replace_member(&mut self, run: &mut Scenario) {
         let index = run.rng.below(2 * self.size as u64) as usize;
         if index < self.members.len() {
             run.world.reap(self.members.remove(index).reader.process);
@@ -235,7 +236,7 @@ impl Group {
 
     /// Closes all members and schedules the group's deletion. Returns `None` if it has no members
     /// or is already dissolving.
-    pub fn dissolve(&mut self, run: &mut Scenario) -> Option<()> {
+    pub(crate) fn dissolve(&mut self, run: &mut Scenario) -> Option<()> {
         if self.members.is_empty() || self.deletion_at_us.is_some() {
             return None;
         }
@@ -251,13 +252,13 @@ impl Group {
 
     /// Forgets which records the group has read, once it is deleted. Its next members must read
     /// everything again.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.read.clear();
     }
 
     /// Checks that the simulated consumer group has not committed an offset past a record that it
     /// never read.
-    pub fn inspect(&self, run: &mut Scenario) {
+    pub(crate) fn inspect(&self, run: &mut Scenario) {
         for history in run.model.partitions() {
             let Some(committed) = run.committed_offset(self.id, &history.name).flatten() else {
                 continue;
@@ -275,7 +276,7 @@ impl Group {
 
     /// Returns a diagnostic message about a partition that the group has not read to its end, or
     /// `None` if it has read everything.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         run.model.partitions().find_map(|history| {
             let unread = self.first_unread(run, history, history.end());
             let is_at_end = self

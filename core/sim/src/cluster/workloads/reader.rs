@@ -1,9 +1,9 @@
 //! Consumers whose records are compared with the model.
 
 use ottla_base::ids::TopicIdPartition;
+use ottla_base::ids::TopicPartition;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_client::{AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord};
-use ottla_protocol::Str;
 
 use crate::ProcessId;
 use crate::checks::Checker;
@@ -15,19 +15,19 @@ use crate::delivery::client::Client;
 /// A simulated consumer whose received records are checked against the simulation's reference model
 /// of the logs.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     pub process: ProcessId,
     reads_committed: bool,
     /// The offset after the last record of each partition.
     next: BTreeMap<TopicIdPartition, i64>,
     /// The partitions that are stuck at a damaged batch, which is fetched again now and then.
-    blocked: Vec<(Str, i32)>,
+    blocked: Vec<TopicPartition>,
 }
 
 impl Reader {
     /// Builds the settings of a simulated consumer, which resets to the earliest offset and does
     /// not auto-commit. Its fetch size is chosen at random.
-    pub fn config(run: &mut Scenario, read_committed: bool) -> ConsumerConfig {
+    pub(crate) fn config(run: &mut Scenario, read_committed: bool) -> ConsumerConfig {
         ConsumerConfig {
             session: run.session_config(),
             auto_offset_reset: AutoOffsetReset::Earliest,
@@ -39,7 +39,7 @@ impl Reader {
     }
 
     /// Runs `consumer` as a simulated process, and returns the reader that tracks it.
-    pub fn start(run: &mut Scenario, consumer: Consumer, reads_committed: bool) -> Self {
+    pub(crate) fn start(run: &mut Scenario, consumer: Consumer, reads_committed: bool) -> Self {
         let process = run.world.spawn(Client::Consumer(consumer));
         Self {
             process,
@@ -51,7 +51,7 @@ impl Reader {
 
     /// Takes the consumer's events. Resets the expected offsets after a rebalance, and checks that
     /// any reported corruption was injected.
-    pub fn take_events(&mut self, run: &mut Scenario) -> Vec<ConsumerEvent> {
+    pub(crate) fn take_events(&mut self, run: &mut Scenario) -> Vec<ConsumerEvent> {
         let events = run.world.consumer(self.process).take_events();
         for event in &events {
             match event {
@@ -77,7 +77,7 @@ impl Reader {
 
     /// Polls up to `limit` records and checks them against the committed history. Returns each with
     /// its topic id, partition and offset.
-    pub fn poll(
+    pub(crate) fn poll(
         &mut self,
         run: &mut Scenario,
         limit: usize,
@@ -100,7 +100,7 @@ impl Reader {
     }
 
     /// Returns the consumer's next offset in the partition that `history` describes, if it has one.
-    pub fn position(&self, run: &Scenario, history: &History) -> Option<i64> {
+    pub(crate) fn position(&self, run: &Scenario, history: &History) -> Option<i64> {
         let Some(Client::Consumer(consumer)) = run.world.program(self.process) else {
             return None;
         };
@@ -109,7 +109,7 @@ impl Reader {
 
     /// Tells whether the consumer's position is past every record in `history` that it must
     /// receive.
-    pub fn has_reached_end(&self, run: &Scenario, history: &History) -> bool {
+    pub(crate) fn has_reached_end(&self, run: &Scenario, history: &History) -> bool {
         self.position(run, history).is_some_and(|position| {
             history
                 .owed(position..history.end(), run.model.latest_time)
@@ -172,12 +172,12 @@ impl Reader {
 
 /// A consumer without a group that reads all partitions from their starts, again and again.
 #[derive(Clone, Debug)]
-pub struct Auditor(Reader);
+pub(crate) struct Auditor(Reader);
 
 impl Auditor {
     /// Starts a simulated consumer that reads every partition from its beginning, to check the
     /// records.
-    pub fn start(run: &mut Scenario) -> Self {
+    pub(crate) fn start(run: &mut Scenario) -> Self {
         let reads_committed = !run.is_loaded || run.rng.chance(3, 4);
         let partitions = run
             .model
@@ -200,14 +200,14 @@ impl Auditor {
     }
 
     /// Replaces the simulated consumer with a new one, which reads and checks all records again.
-    pub fn restart(&mut self, run: &mut Scenario) {
+    pub(crate) fn restart(&mut self, run: &mut Scenario) {
         run.world.reap(self.0.process);
         *self = Self::start(run);
     }
 
     /// Consumes and checks the available records. While the simulated workload is running,
     /// occasionally restarts the consumer so that all records are checked again.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         self.0.take_events(run);
         self.0.poll(run, usize::MAX);
         if run.is_loaded && run.rng.chance(1, 250) {
@@ -217,7 +217,7 @@ impl Auditor {
 
     /// Returns a failure message that names a record which this auditing consumer should have
     /// received but has not. Returns `None` once it has read every expected record.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         run.model.partitions().find_map(|history| {
             let next = self.0.next.get(&history.id).copied().unwrap_or(0);
             let unread = history
@@ -232,7 +232,7 @@ impl Auditor {
 }
 
 /// Returns the unique number that the workload put into the record's value or first header.
-pub fn number(record: &ConsumerRecord) -> Option<usize> {
+pub(crate) fn number(record: &ConsumerRecord) -> Option<usize> {
     number_of(
         record.value.as_ref(),
         record.headers.first().and_then(|(_, value)| value.as_ref()),
@@ -240,6 +240,9 @@ pub fn number(record: &ConsumerRecord) -> Option<usize> {
 }
 
 /// Returns a partition's topic name and index, by which clients identify it.
-fn topic_and_index(history: &History) -> (Str, i32) {
-    (history.name.topic.clone(), history.name.partition)
+fn topic_and_index(history: &History) -> TopicPartition {
+    TopicPartition {
+        topic: history.name.topic.clone(),
+        partition: history.name.partition,
+    }
 }

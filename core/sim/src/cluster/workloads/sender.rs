@@ -25,10 +25,10 @@ const IN_FLIGHT_MAX: usize = 5;
 /// A simulated producer whose deliveries are checked. Each record that it sends is added to the
 /// simulation's model of the cluster's expected contents.
 #[derive(Clone, Debug)]
-pub struct Sender {
+pub(crate) struct Sender {
     pub process: ProcessId,
     /// The numbers of the records that await delivery.
-    pub under_way: BTreeMap<RecordId, usize>,
+    pub(crate) under_way: BTreeMap<RecordId, usize>,
     /// The number and offset of the record that each partition has acknowledged last.
     last: BTreeMap<TopicIdPartition, (usize, i64)>,
     /// The acknowledged records that have yet to be checked.
@@ -77,7 +77,7 @@ impl Acknowledgement {
 impl Sender {
     /// Builds the base configuration of all simulated producers. Its batch size is small enough for
     /// the smallest log segment.
-    pub fn config(run: &Scenario) -> ProducerConfig {
+    pub(crate) fn config(run: &Scenario) -> ProducerConfig {
         ProducerConfig {
             session: run.session_config(),
             batch_size: 1_000,
@@ -89,7 +89,7 @@ impl Sender {
 
     /// Starts `producer` as a client process in the simulation, and begins to track the records
     /// that it sends.
-    pub fn start(run: &mut Scenario, producer: Producer) -> Self {
+    pub(crate) fn start(run: &mut Scenario, producer: Producer) -> Self {
         let process = run.world.spawn(Client::Producer(producer));
         Self {
             process,
@@ -103,7 +103,12 @@ impl Sender {
 
     /// Sends a generated record with `padding` filler bytes, and returns its unique number in the
     /// workload. If the run has tombstones, keys repeat and some records are tombstones.
-    pub fn send(&mut self, run: &mut Scenario, to: &TopicPartition, padding: usize) -> usize {
+    pub(crate) fn send(
+        &mut self,
+        run: &mut Scenario,
+        to: &TopicPartition,
+        padding: usize,
+    ) -> usize {
         let number = run.model.records.len();
         let repeats_keys = run.plan.has(Feature::Tombstones);
         let key = if repeats_keys {
@@ -135,7 +140,7 @@ impl Sender {
     /// Checks the simulation's invariants on a producer's finished sends. A record acknowledged
     /// with `acks=all` must be committed. A failure outside a transaction must have an expected
     /// cause. The batches in flight must have stayed within their limit.
-    pub fn check_deliveries(&mut self, run: &mut Scenario) {
+    pub(crate) fn check_deliveries(&mut self, run: &mut Scenario) {
         let producer = run.world.producer(self.process);
         if let batches @ 2.. = producer.deepest_pipeline() {
             run.promises
@@ -289,7 +294,7 @@ impl Sender {
 }
 
 /// Picks a random partition of the workloads' topics; `None` if there is none.
-pub fn draw_partition(run: &mut Scenario) -> Option<TopicPartition> {
+pub(crate) fn draw_partition(run: &mut Scenario) -> Option<TopicPartition> {
     let histories: Vec<_> = run.model.partitions().collect();
     pick(&mut run.rng, &histories).map(|history| history.name.clone())
 }

@@ -31,7 +31,7 @@ const SETTINGS: &[Setting] = &[
 
 /// The simulated workload in which a share group consumes a topic.
 #[derive(Clone, Debug)]
-pub struct Queue {
+pub(crate) struct Queue {
     workers: [Worker; WORKERS],
     jobs: BTreeMap<RecordLocation, AcknowledgementHistory>,
 }
@@ -56,7 +56,7 @@ struct AcknowledgementHistory {
 impl Queue {
     /// Starts the share group workload: configures the group, waits for a healthy cluster and
     /// spawns the share consumers.
-    pub fn start(run: &mut Scenario) -> Self {
+    pub(crate) fn start(run: &mut Scenario) -> Self {
         run.admin
             .queue
             .push_back(Operation::SetGroup(GROUP, SETTINGS));
@@ -69,7 +69,7 @@ impl Queue {
 
     /// Polls each share consumer for events and records, and at random lets it acknowledge the
     /// records that it holds.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         for worker in &mut self.workers {
             worker.check_events(run, &mut self.jobs);
             worker.take_records(run);
@@ -81,7 +81,7 @@ impl Queue {
 
     /// Replaces a random share consumer. Unless `is_killed`, the old one stays as a zombie that
     /// keeps its connections and never acknowledges its records.
-    pub fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
+    pub(crate) fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
         let index = run.rng.below(WORKERS as u64) as usize;
         let old = std::mem::replace(&mut self.workers[index], Worker::start(run));
         if is_killed {
@@ -95,7 +95,7 @@ impl Queue {
 
     /// Checks that no record was both accepted by a share consumer and sent to the dead-letter
     /// topic.
-    pub fn inspect(&self, run: &mut Scenario) {
+    pub(crate) fn inspect(&self, run: &mut Scenario) {
         for number in dead_letters(&run.model) {
             let is_accepted = |place| {
                 self.jobs
@@ -113,7 +113,7 @@ impl Queue {
 
     /// Returns a message naming a record that the simulated share group has neither accepted nor
     /// dead-lettered, or `None` if all are done.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         let letters = dead_letters(&run.model);
         run.model.partitions_of(INPUT).find_map(|history| {
             let job = |entry: &Entry| self.jobs.get(&(history.id, entry.offset));

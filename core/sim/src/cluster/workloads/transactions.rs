@@ -10,11 +10,11 @@ use crate::cluster::model::Fate;
 use crate::cluster::plan::Feature;
 use crate::cluster::{Promise, Scenario};
 
-pub const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
+pub(crate) const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
 
 /// The workload of transactional producers, with every transaction attempted in the run.
 #[derive(Clone, Debug, Default)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     producers: Vec<Transactor>,
     /// All transactions so far, the copiers' included.
     pub attempts: Vec<Attempt>,
@@ -23,7 +23,7 @@ pub struct Transactions {
 /// A simulated producer's record of one transaction: the records sent in it, and whether it may
 /// have committed or is known to have.
 #[derive(Clone, Debug, Default)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     pub numbers: Vec<usize>,
     may_commit: bool,
     is_committed: bool,
@@ -32,7 +32,7 @@ pub struct Attempt {
 /// A transactional producer in the simulation's workload, with its transactional id and its open
 /// transaction.
 #[derive(Clone, Debug)]
-pub struct Transactor {
+pub(crate) struct Transactor {
     pub id: Str,
     pub sender: Sender,
     /// The index of its open transaction among the attempts.
@@ -42,7 +42,7 @@ pub struct Transactor {
 impl Transactions {
     /// Starts the workload's two simulated transactional producers, or none if the run does not
     /// test transactions.
-    pub fn start(run: &mut Scenario) -> Self {
+    pub(crate) fn start(run: &mut Scenario) -> Self {
         let count = if run.plan.has(Feature::Transactions) {
             2
         } else {
@@ -58,7 +58,7 @@ impl Transactions {
 
     /// Lets each transactional producer take its next step: begin a transaction, send a record,
     /// commit or abort. A failed producer is restarted.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         for producer in &mut self.producers {
             match (producer.status(run), producer.open) {
                 (TransactionStatus::Failed(_), _) => producer.restart(run, producer.id.clone()),
@@ -89,7 +89,7 @@ impl Transactions {
 
     /// Replaces the workload's first transactional producer, if there is one, with a newly started
     /// one.
-    pub fn replace_producer(&mut self, run: &mut Scenario) {
+    pub(crate) fn replace_producer(&mut self, run: &mut Scenario) {
         if let Some(producer) = self.producers.first_mut() {
             let id = producer.draw_successor(run);
             producer.restart(run, id);
@@ -99,7 +99,7 @@ impl Transactions {
     /// Checks that the simulated transactions were atomic. A committed transaction must have all
     /// its records in the logs. A transaction known not to have committed must have no committed
     /// record.
-    pub fn inspect(&self, run: &mut Scenario) {
+    pub(crate) fn inspect(&self, run: &mut Scenario) {
         for attempt in &self.attempts {
             let records = attempt
                 .numbers
@@ -138,7 +138,7 @@ impl Transactions {
 
     /// Describes a transaction that is still open at a producer or on a replica, or returns `None`
     /// if there is none.
-    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+    pub(crate) fn outstanding(&self, run: &Scenario) -> Option<String> {
         if let Some(producer) = self
             .producers
             .iter()
@@ -161,7 +161,7 @@ impl Transactions {
 impl Transactor {
     /// Starts a simulated producer with the transactional id `id`. Whether it uses KIP-890 is
     /// chosen at random.
-    pub fn start(run: &mut Scenario, id: Str) -> Self {
+    pub(crate) fn start(run: &mut Scenario, id: Str) -> Self {
         let transactions = TransactionConfig {
             transactional_id: id.clone(),
             timeout_ms: TRANSACTION_TIMEOUT_MS,
@@ -178,14 +178,14 @@ impl Transactor {
     }
 
     /// Replaces the simulated producer with a new process that has the transactional id `id`.
-    pub fn restart(&mut self, run: &mut Scenario, id: Str) {
+    pub(crate) fn restart(&mut self, run: &mut Scenario, id: Str) {
         run.world.reap(self.sender.process);
         *self = Self::start(run, id);
     }
 
     /// Picks the transactional id for this producer's replacement: at random the same id or a new
     /// one. With a new id, this producer's open transaction stays open until it times out.
-    pub fn draw_successor(&self, run: &mut Scenario) -> Str {
+    pub(crate) fn draw_successor(&self, run: &mut Scenario) -> Str {
         if run.rng.chance(1, 2) {
             self.id.clone()
         } else {
@@ -195,7 +195,7 @@ impl Transactor {
 
     /// Checks the producer's new delivery reports, and returns the status of its transaction. A
     /// failure is also written to the simulation's log.
-    pub fn status(&mut self, run: &mut Scenario) -> TransactionStatus {
+    pub(crate) fn status(&mut self, run: &mut Scenario) -> TransactionStatus {
         self.sender.check_deliveries(run);
         let status = run.world.producer(self.sender.process).transaction_status();
         if let Some(TransactionStatus::Failed(error)) = status {
@@ -205,7 +205,7 @@ impl Transactor {
     }
 
     /// Begins a transaction on the simulated producer, and adds an entry for it to `attempts`.
-    pub fn begin(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
+    pub(crate) fn begin(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
         run.world.producer(self.sender.process).begin_transaction();
         self.open = Some(attempts.len());
         attempts.push(Attempt::default());
@@ -213,7 +213,7 @@ impl Transactor {
 
     /// Asks the producer to commit its transaction if `commits` is set, or else to abort it, and
     /// records the choice in `attempt`.
-    pub fn end(&self, run: &mut Scenario, attempt: &mut Attempt, commits: bool) {
+    pub(crate) fn end(&self, run: &mut Scenario, attempt: &mut Attempt, commits: bool) {
         let producer = run.world.producer(self.sender.process);
         attempt.may_commit = commits;
         _ = if commits {
@@ -224,7 +224,7 @@ impl Transactor {
     }
 
     /// Notes the outcome of the open transaction. Returns `true` if it was committed.
-    pub fn conclude(
+    pub(crate) fn conclude(
         &mut self,
         attempts: &mut [Attempt],
         outcome: Option<TransactionOutcome>,

@@ -27,7 +27,7 @@ enum Kind {
 
 /// A producer without transactions that writes to random partitions.
 #[derive(Clone, Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     kind: Kind,
     sender: Sender,
 }
@@ -35,7 +35,7 @@ pub struct Writer {
 impl Writer {
     /// Starts the scenario's producers: first two idempotent producers, then any other kinds that
     /// its plan enables.
-    pub fn start_all(run: &mut Scenario) -> Vec<Self> {
+    pub(crate) fn start_all(run: &mut Scenario) -> Vec<Self> {
         let mut kinds = vec![Kind::Idempotent; 2];
         if run.plan.has(Feature::MixedProducers) {
             kinds.extend([Kind::Plain, Kind::LeaderOnly, Kind::Wrapping]);
@@ -74,7 +74,7 @@ impl Writer {
 
     /// Checks the simulated producer's deliveries so far, and then replaces it with a new one of
     /// the same kind.
-    pub fn restart(&mut self, run: &mut Scenario) {
+    pub(crate) fn restart(&mut self, run: &mut Scenario) {
         self.sender.check_deliveries(run);
         run.world.reap(self.sender.process);
         *self = Self::start(run, self.kind);
@@ -82,7 +82,7 @@ impl Writer {
 
     /// Checks the simulated producer's delivery reports. While the simulation is generating load,
     /// also sometimes writes to a random partition.
-    pub fn poll(&mut self, run: &mut Scenario) {
+    pub(crate) fn poll(&mut self, run: &mut Scenario) {
         self.sender.check_deliveries(run);
         let is_due =
             run.is_loaded && self.sender.under_way.len() < OUTSTANDING_MAX && run.rng.chance(1, 12);
@@ -92,7 +92,7 @@ impl Writer {
     }
 
     /// Makes the simulated producer send a small random number of records to the partition `to`.
-    pub fn write(&mut self, run: &mut Scenario, to: &TopicPartition) {
+    pub(crate) fn write(&mut self, run: &mut Scenario, to: &TopicPartition) {
         let burst = if self.kind == Kind::Pipelining { 12 } else { 4 };
         for _ in 0..=run.rng.below(burst) {
             let padding = if run.rng.chance(1, 8) { 400 } else { 40 };
@@ -102,7 +102,7 @@ impl Writer {
     }
 
     /// Describes a record that still awaits delivery, or returns `None` if there is none.
-    pub fn outstanding(&self) -> Option<String> {
+    pub(crate) fn outstanding(&self) -> Option<String> {
         let number = self.sender.under_way.values().next()?;
         Some(format!(
             "record {number} of a {:?} producer has no delivery",

@@ -2,8 +2,8 @@
 
 use std::mem::discriminant;
 
-use ottla_schema::Type;
-use ottla_schema::json::Json;
+use ottla_formats::Type;
+use ottla_formats::json::Json;
 
 use crate::transforms::fields::name_and_schema;
 use crate::{Config, ConfigKey, Schema, SchemaAndValue, Value};

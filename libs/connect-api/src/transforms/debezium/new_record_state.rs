@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_schema::Field;
+use ottla_formats::Field;
 
 use super::is_envelope;
 use crate::transforms::KEEP_TRUNCATES;

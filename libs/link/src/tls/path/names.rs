@@ -25,7 +25,7 @@ enum GeneralName {
 
 /// Checks every name in `certificate` against the name constraints of the CA `authority`. A
 /// server's common name is included if it serves as the host name.
-pub fn check(
+pub(crate) fn check(
     authority: &Certificate,
     certificate: &Certificate,
     is_server: bool,

@@ -18,7 +18,7 @@ const INHIBIT_MAPPING: u8 = 0x81;
 
 /// Checks the X.509 certificate policies along a chain. `path` begins with the leaf and excludes
 /// the trust anchor.
-pub fn check(path: &[&Certificate]) -> Result<(), String> {
+pub(crate) fn check(path: &[&Certificate]) -> Result<(), String> {
     let mut expected = BTreeSet::from([ANY.to_owned()]);
     // How many more certificates may go without a policy, map policies, and say "any policy".
     let [mut explicit, mut mapping, mut any] = [usize::MAX; 3];

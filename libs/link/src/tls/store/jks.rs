@@ -12,7 +12,7 @@ const NESTING_MAX: usize = 16;
 
 /// Reads the entries of a JKS or JCEKS file into `store`. If `password` is given, also verifies the
 /// file's integrity with it.
-pub fn read(
+pub(crate) fn read(
     store: &mut Store,
     file: &[u8],
     password: Option<&str>,

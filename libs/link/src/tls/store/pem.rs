@@ -12,7 +12,7 @@ use crate::tls::name::quoted;
 const BEGIN: &str = "-----BEGIN ";
 
 /// Reads the certificates and private keys of PEM text into `store`.
-pub fn read(store: &mut Store, text: &str) -> Result<(), String> {
+pub(crate) fn read(store: &mut Store, text: &str) -> Result<(), String> {
     let Some((_, blocks)) = text.split_once(BEGIN) else {
         return Err(match decode(text).filter(|bytes| bytes.len() > 64) {
             Some(_) => "it is Base64 without the lines of PEM: base64 -d decodes it".to_owned(),

@@ -31,7 +31,7 @@ struct Attributes {
 
 /// Reads a PKCS #12 key store into `store`. `fields` is the content of the file's outermost ASN.1
 /// sequence. `budget` limits the work spent on deriving keys from the password.
-pub fn read(
+pub(crate) fn read(
     store: &mut Store,
     mut fields: Der<'_>,
     password: Option<&str>,

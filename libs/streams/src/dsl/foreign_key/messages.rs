@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use super::murmur3::murmur3;
 use crate::serdes::{bytes_of, not_null, take, take_last, unreadable};
 use crate::{Result, Serde};
 
@@ -10,18 +9,24 @@ use crate::{Result, Serde};
 const NO_HASH: u8 = 0x80;
 
 /// The hash of a left row's value, or `None` for a deleted row.
-pub type Hash = Option<[u8; 16]>;
+pub(crate) type Hash = Option<[u8; 16]>;
 
 /// Returns the 128-bit MurmurHash3 of a serialised value, or `None` if the value is null.
-pub fn hash(value: &impl Serde) -> Result<Hash> {
+pub(crate) fn hash(value: &impl Serde) -> Result<Hash> {
     Ok(value.serialize()?.as_deref().map(murmur3))
+}
+
+/// Computes MurmurHash3 as Kafka Streams does: with its seed, and with the low half first.
+fn murmur3(mut bytes: &[u8]) -> [u8; 16] {
+    let hash = murmur3::murmur3_x64_128(&mut bytes, 104_729).expect("a slice can be read");
+    hash.rotate_left(64).to_be_bytes()
 }
 
 /// The instruction in a foreign-key join's subscription message, which a left table row sends to
 /// the task holding the right row that it references. It says whether to unsubscribe from that
 /// row's changes, and whether to reply.
 #[derive(Clone, Copy)]
-pub enum Instruction {
+pub(crate) enum Instruction {
     Cancel = 0,
     CancelAndAnswer = 1,
     AnswerAlways = 2,
@@ -31,7 +36,7 @@ pub enum Instruction {
 /// A message in a foreign-key join, by which a row of the left table subscribes to or unsubscribes
 /// from changes of the right row that it refers to.
 #[derive(Clone)]
-pub struct Subscription {
+pub(crate) struct Subscription {
     pub instruction: Instruction,
     pub hash: Hash,
     pub primary_key: Bytes,
@@ -42,7 +47,7 @@ pub struct Subscription {
 /// The reply to a subscription in a foreign-key join: the right table's row, with the hash of the
 /// left row that subscribed to it.
 #[derive(Clone)]
-pub struct Response<V> {
+pub(crate) struct Response<V> {
     pub hash: Hash,
     pub row: Option<V>,
     /// The partition that the response goes to. It is not serialized.
@@ -52,7 +57,7 @@ pub struct Response<V> {
 impl Subscription {
     /// Builds the response to this foreign-key join subscription. It carries `row`, the matching
     /// row of the right table, and is keyed by the left row's primary key.
-    pub fn answer<V>(self, row: Option<V>) -> (Bytes, Response<V>) {
+    pub(crate) fn answer<V>(self, row: Option<V>) -> (Bytes, Response<V>) {
         (
             self.primary_key,
             Response {

@@ -15,7 +15,7 @@ const VARIABLE_SIZE: u8 = 1;
 
 /// A handle to the store of the records that have no match yet in a left or outer join.
 #[derive(Clone, Copy)]
-pub struct Unmatched {
+pub(crate) struct Unmatched {
     pub store: StoreId,
     pub windows: JoinWindows,
     /// Whether the records of the right side wait too.
@@ -25,7 +25,7 @@ pub struct Unmatched {
 /// The key under which a stream join stores records that have no match yet. It consists of the
 /// timestamp, the join side and the record key, so the store sorts by time.
 #[derive(Clone)]
-pub struct Slot {
+pub(crate) struct Slot {
     pub timestamp: i64,
     pub is_left: bool,
     pub key: Bytes,
@@ -52,7 +52,7 @@ struct ScanBounds {
 impl Unmatched {
     /// Returns the longest stream time for which a record waits for a match: the extent of its join
     /// window plus the grace period.
-    pub fn delay_ms(self) -> i64 {
+    pub(crate) fn delay_ms(self) -> i64 {
         self.window_extents_ms()
             .into_iter()
             .fold(0, i64::max)
@@ -73,7 +73,7 @@ impl Unmatched {
 
     /// Stores a record of a stream-stream join that has no match on the other side yet. `is_left`
     /// tells which side it came from.
-    pub fn add(
+    pub(crate) fn add(
         self,
         task: &mut Task,
         timestamp: i64,
@@ -104,7 +104,13 @@ impl Unmatched {
 
     /// Deletes one side's entry for `key` and `timestamp`, if there is one, from the store of
     /// records that have found no join partner yet.
-    pub fn remove(self, task: &mut Task, timestamp: i64, is_left: bool, key: &Bytes) -> Result {
+    pub(crate) fn remove(
+        self,
+        task: &mut Task,
+        timestamp: i64,
+        is_left: bool,
+        key: &Bytes,
+    ) -> Result {
         let slot = Slot {
             timestamp,
             is_left,
@@ -119,14 +125,14 @@ impl Unmatched {
     /// Makes the join's next check for expired unmatched records scan their store. As in Java's
     /// Kafka Streams, that check otherwise skips some scans, and so may miss a window that has just
     /// closed.
-    pub fn scan_again(self, task: &mut Task) {
+    pub(crate) fn scan_again(self, task: &mut Task) {
         task.notes::<ScanBounds>(self.store).awaited = None;
     }
 
     /// Removes and returns the records that can no longer find a join partner, because their window
     /// and grace period ended before `stream_time`. `by_left` tells whether the left stream's
     /// processor is calling, which matters only for reproducing Java's behaviour.
-    pub fn take_closed(
+    pub(crate) fn take_closed(
         self,
         task: &mut Task,
         by_left: bool,
@@ -146,7 +152,7 @@ impl Unmatched {
 
     /// Removes and returns the records that lie after all punctual ones, and whose window and grace
     /// period end before `time`.
-    pub fn take_future(self, task: &mut Task, time: i64) -> Result<Vec<(Slot, Bytes)>> {
+    pub(crate) fn take_future(self, task: &mut Task, time: i64) -> Result<Vec<(Slot, Bytes)>> {
         let open_from = time.saturating_sub(self.windows.grace_ms);
         let first = bytes_of(&task.punctual_time().saturating_add(1))?;
         let mut closed = Vec::new();

@@ -10,7 +10,7 @@ const SAME_AS_PRIOR: [u8; 4] = (-2_i32).to_be_bytes();
 
 /// A key's change while it waits in the suppression buffer.
 #[derive(Clone)]
-pub struct Held {
+pub(crate) struct Held {
     pub timestamp: i64,
     pub metadata: Option<RecordMetadata>,
     pub headers: Headers,
@@ -26,7 +26,7 @@ pub struct Held {
 impl Held {
     /// Returns the record headers for the suppression buffer's changelog. The only header, `v`,
     /// gives the format version, 3.
-    pub fn version() -> Headers {
+    pub(crate) fn version() -> Headers {
         vec![("v".into(), Some(Bytes::from_static(&[3])))]
     }
 }

@@ -1,7 +1,7 @@
 //! Builds the flow from the answers of the brokers and the parts, in the order of these methods.
 
+use ottla_formats::json::Json;
 use ottla_lag::{GroupStatus, Status};
-use ottla_schema::json::Json;
 
 use super::{Flow, Health, Kind};
 use crate::model::cluster::Topic;

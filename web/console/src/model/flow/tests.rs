@@ -1,5 +1,5 @@
 use ottla_base::rng::Rng;
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 use super::*;
 use crate::model::connectors::Connector;

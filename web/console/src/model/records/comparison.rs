@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
-use ottla_schema::json::Json;
+use ottla_formats::json::Json;
 
 use super::content::Side;
 

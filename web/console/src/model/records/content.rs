@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use ottla_log::record::Record;
+use ottla_formats::json::Json;
+use ottla_formats::topic::{self, Envelopes};
+use ottla_formats::wire::{self, SchemaId};
 use ottla_protocol::Bytes;
 use ottla_protocol::records::GroupKey;
-use ottla_schema::json::Json;
-use ottla_schema::topic::{self, Envelopes};
-use ottla_schema::wire::{self, SchemaId};
+use ottla_record::Record;
 
 use crate::model::format::pretty;
 use crate::model::visible::SHOWN_BYTES_MAX;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_client::partitioner::partition_for_key;
-use ottla_log::record::{BatchBuilder, BatchOptions, Header, Record};
 use ottla_protocol::Bytes;
+use ottla_record::{BatchBuilder, BatchOptions, Header, Record};
 
 use super::content::{Content, Side, from_hex};
 use super::fetched::decompressors;

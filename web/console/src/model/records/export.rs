@@ -1,8 +1,8 @@
 //! Records as files. JSON lines keep every byte; CSV has what the page shows.
 
-use ottla_log::record::Record;
+use ottla_formats::json::Writer;
 use ottla_protocol::Bytes;
-use ottla_schema::json::Writer;
+use ottla_record::Record;
 
 use super::Row;
 use super::content::{Content, DecodeOptions, Side, hex};
@@ -134,8 +134,8 @@ fn csv_row(csv: &mut Csv, topic: &str, Row { partition, record }: &Row, reading:
         [&time, &key, &value].map(|text| text.as_deref().map_or(Cell::Null, Cell::Text));
     csv.row([
         Cell::Text(topic),
-        Cell::Number(&partition.to_string()),
-        Cell::Number(&record.offset.to_string()),
+        Cell::Exact(&partition.to_string()),
+        Cell::Exact(&record.offset.to_string()),
         time,
         key,
         value,

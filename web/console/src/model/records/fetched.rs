@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_log::record::compression::{Codec, DecompressionLimits};
-use ottla_log::record::{Batch, BatchError, Batches, Compressors, Record, Records, batches};
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_record::compression::{Codec, DecompressionLimits};
+use ottla_record::{Batch, BatchError, Batches, Compressors, Record, Records, batches};
 
 /// The most bytes of a decompressed batch. The page blocks while a batch is decompressed.
 const UNPACKED_BYTES_MAX: usize = 32 << 20;

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use ottla_log::record::Record;
+use ottla_record::Record;
 
 use regex_lite::{Regex, RegexBuilder};
 

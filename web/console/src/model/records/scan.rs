@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
-use ottla_log::record::Record;
+use ottla_record::Record;
 
 use super::{Row, estimated_size};
 

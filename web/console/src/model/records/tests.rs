@@ -1,10 +1,10 @@
 use std::ops::Range;
 
 use ottla_base::rng::Rng;
-use ottla_log::record::compression::{Compression, CompressionType};
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker, batches};
+use ottla_formats::json::Json;
 use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use ottla_schema::json::Json;
+use ottla_record::compression::{Compression, CompressionType};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker, batches};
 
 use super::content::{Content, DecodeOptions, Format, Formats, Side, from_hex, hex, hex_dump};
 use super::draft::{Draft, Encoding, EnteredText, batches_of, producer_command};

@@ -1,6 +1,6 @@
 //! The dialogs that write records: a new one, or those that were read, byte for byte.
 
-use ottla_log::record::Record;
+use ottla_record::Record;
 
 use crate::browser::records::produce;
 use crate::browser::schemas::Serializer;

@@ -1,6 +1,6 @@
 //! One record: on a line of the table, and in full.
 
-use ottla_log::record::Header;
+use ottla_record::Header;
 
 use crate::browser::window;
 use crate::model::records::Row;

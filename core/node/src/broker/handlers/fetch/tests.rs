@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use ottla_base::ids::ConnectionId;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::fetch_request::FetchPartition;
 use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 use ottla_protocol::{Decoder, Encoder, Message as _, Str, Uuid, encode_request};
+use ottla_record::Compressors;
 
 use super::*;
 use crate::broker::{Connection, ConnectionEvent, Peer};

@@ -9,7 +9,7 @@ use crate::coordinator::group::modern::{ModernGroup, Unit, by_topic};
 use crate::metadata::MetadataImage;
 
 /// Builds a consumer group's entry in a ConsumerGroupDescribe response.
-pub fn describe(
+pub(crate) fn describe(
     group: &ModernGroup,
     image: &MetadataImage,
     config: &BrokerConfig,

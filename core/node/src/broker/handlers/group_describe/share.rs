@@ -9,7 +9,7 @@ use crate::metadata::MetadataImage;
 
 /// Builds a share group's entry in a ShareGroupDescribe response, with its state, members and their
 /// assignments.
-pub fn describe(group: &ModernGroup, image: &MetadataImage) -> DescribedGroup {
+pub(crate) fn describe(group: &ModernGroup, image: &MetadataImage) -> DescribedGroup {
     let members = group.members.iter().map(|(member_id, member)| {
         let metadata = (*member.metadata).clone();
         let topics = by_topic(member.current.held(), |topic_id, partitions| {

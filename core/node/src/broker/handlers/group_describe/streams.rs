@@ -17,7 +17,7 @@ const NOT_STORED: i8 = 1;
 
 /// Builds a streams group's entry in a StreamsGroupDescribe response, with its members and
 /// topology.
-pub fn describe(
+pub(crate) fn describe(
     group: &ModernGroup,
     image: &MetadataImage,
     with_description: bool,

@@ -21,7 +21,7 @@ const NO_INSTANCE_ID: &str = "InstanceId can't be null.";
 const INVALID_EPOCH: &str = "MemberEpoch is invalid.";
 
 /// Validates the fields of a ConsumerGroupHeartbeat request.
-pub fn consumer(
+pub(crate) fn consumer(
     asked: &ConsumerGroupHeartbeatRequest,
     version: i16,
     config: &BrokerConfig,
@@ -70,7 +70,7 @@ pub fn consumer(
 }
 
 /// Validates the fields of a ShareGroupHeartbeat request.
-pub fn share(asked: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
+pub(crate) fn share(asked: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
     if !(1..=SHARE_MEMBER_ID_MAX).contains(&asked.member_id.encode_utf16().count()) {
         return Err(ApiError::bare(ErrorCode::InvalidRequest));
     }
@@ -94,7 +94,7 @@ pub fn share(asked: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
 }
 
 /// Validates the fields and topology of a StreamsGroupHeartbeat request.
-pub fn streams(asked: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
+pub(crate) fn streams(asked: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let subtopologies = asked
         .topology
         .as_ref()

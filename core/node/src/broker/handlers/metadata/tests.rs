@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use ottla_base::ids::ConnectionId;
 use ottla_base::time::Now;
-use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
-use ottla_log::record::Compressors;
 use ottla_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest};
 use ottla_protocol::records::metadata::{
     FenceBrokerRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord, register_broker_record,
 };
 use ottla_protocol::{Decoder, Encoder, Message as _, encode_request};
+use ottla_record::Compressors;
 
 use super::*;
 use crate::broker::{Connection, ConnectionEvent, Message, Peer};

@@ -8,7 +8,7 @@ use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use crate::partition::share::{AcknowledgeType, Acknowledgements};
 
 /// Converts a ShareAcknowledge into a ShareFetch that asks for no records.
-pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
+pub(crate) fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
     let topics = asked.topics.into_iter().map(|topic| {
         let partitions =
             topic.partitions.into_iter().map(|partition| {
@@ -45,7 +45,7 @@ pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
 /// Parses acknowledgement batches into offset ranges with their acknowledge types. Returns `None`
 /// if the batches are out of order or a type is invalid; `Renew` is valid only with `may_renew`.
 /// Each batch must have either a single type or one for each offset.
-pub fn read<'a>(
+pub(crate) fn read<'a>(
     batches: impl IntoIterator<Item = &'a AcknowledgementBatch>,
     may_renew: bool,
 ) -> Option<Acknowledgements> {

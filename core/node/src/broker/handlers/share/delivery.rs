@@ -28,7 +28,7 @@ const MEMBER_ID_MAX: usize = 36;
 
 /// A ShareFetch or ShareAcknowledge in progress.
 #[derive(Clone, Debug)]
-pub struct Delivery<S: LogStore> {
+pub(crate) struct Delivery<S: LogStore> {
     member: ShareMember,
     config: ShareGroupConfig,
     epoch: i32,
@@ -63,7 +63,7 @@ enum Stage {
 
 /// Starts handling a ShareFetch request, or a ShareAcknowledge converted to that form. Validates
 /// it, and then asks shard 0, which keeps the share sessions, to update the member's session.
-pub fn begin<S: LogStore>(
+pub(crate) fn begin<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     asked: &ShareFetchRequest,
@@ -189,13 +189,13 @@ fn member_of(asked: &ShareFetchRequest) -> Result<ShareMember, ErrorCode> {
 impl<S: LogStore> Delivery<S> {
     /// Returns when this waiting ShareFetch must be answered. It waits either for records, or to
     /// delay the error that the share session limit is reached. Returns `None` at any other stage.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         matches!(self.stage, Stage::NoRoom | Stage::Idle).then_some(self.until)
     }
 
     /// Continues a waiting ShareFetch or ShareAcknowledge request with `event`. The request then
     /// either completes or waits again.
-    pub fn resume(
+    pub(crate) fn resume(
         mut self,
         env: &mut Env<'_, '_, S>,
         request: &Request,

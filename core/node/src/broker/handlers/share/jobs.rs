@@ -24,7 +24,7 @@ use crate::request::ApiError;
 
 /// The operations on share groups' stored state that one request needs, run one after another.
 #[derive(Clone, Debug)]
-pub struct Jobs {
+pub(crate) struct Jobs {
     goal: Goal,
     open: VecDeque<Job>,
     done: Vec<Job>,
@@ -32,11 +32,11 @@ pub struct Jobs {
 
 /// One operation on the stored state of a share group's partitions.
 #[derive(Clone, Debug)]
-pub struct Job {
+pub(crate) struct Job {
     pub group: Str,
     pub operation: Operation,
     /// The change that the group coordinator records in the first round, which may add partitions.
-    pub intent: Option<ShareStateChange>,
+    pub(crate) intent: Option<ShareStateChange>,
     pub state_epoch: i32,
     /// The partitions, each with a start offset for an initialisation.
     pub partitions: BTreeMap<TopicIdPartition, i64>,
@@ -62,7 +62,7 @@ enum JobStage {
 impl Jobs {
     /// Starts `jobs`, which are operations on share groups' state, and runs them in order. `goal`
     /// says how to complete the request after the last one.
-    pub fn run<S: LogStore>(
+    pub(crate) fn run<S: LogStore>(
         env: &mut Env<'_, '_, S>,
         request: &Request,
         goal: Goal,
@@ -78,7 +78,7 @@ impl Jobs {
 
     /// Continues a share group request after the `event` that it was waiting for. The event goes to
     /// the request's first unfinished operation.
-    pub fn resume<S: LogStore>(
+    pub(crate) fn resume<S: LogStore>(
         mut self,
         env: &mut Env<'_, '_, S>,
         request: &Request,
@@ -107,7 +107,7 @@ impl Jobs {
 impl Job {
     /// Creates an operation on a share group's state, with no partitions yet. `intent` is the
     /// change that the group coordinator must record first, if any.
-    pub fn new(group: &Str, operation: Operation, intent: Option<ShareStateChange>) -> Self {
+    pub(crate) fn new(group: &Str, operation: Operation, intent: Option<ShareStateChange>) -> Self {
         Self {
             group: group.detached(),
             operation,
@@ -124,7 +124,7 @@ impl Job {
 
     /// Includes a topic's `partitions` in this operation on share group state, without specifying a
     /// start offset.
-    pub fn add(&mut self, topic_id: Uuid, partitions: impl IntoIterator<Item = i32>) {
+    pub(crate) fn add(&mut self, topic_id: Uuid, partitions: impl IntoIterator<Item = i32>) {
         self.partitions
             .extend(partitions.into_iter().map(|partition| {
                 (
@@ -139,7 +139,7 @@ impl Job {
 
     /// Returns the result of this share state operation for one topic: the first error among its
     /// partitions, or else `Ok`. Returns `None` if the operation did not cover the topic.
-    pub fn outcome_of(&self, topic_id: Uuid) -> Option<Result<(), ApiError>> {
+    pub(crate) fn outcome_of(&self, topic_id: Uuid) -> Option<Result<(), ApiError>> {
         let all = TopicIdPartition {
             topic_id,
             partition: 0,
@@ -314,7 +314,7 @@ impl Job {
 }
 
 /// Groups partitions by topic, in the form that the group coordinator stores.
-pub fn share_topics<'a>(
+pub(crate) fn share_topics<'a>(
     image: &MetadataImage,
     partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
 ) -> ShareTopics {

@@ -40,7 +40,7 @@ use crate::request::repeats::drop_repeats;
 /// A client's share group request that is waiting for the share coordinator to read or change the
 /// group's stored state.
 #[derive(Clone, Debug)]
-pub enum Goal {
+pub(crate) enum Goal {
     Heartbeat(ShareGroupHeartbeatResponse),
     Describe(DescribeShareGroupOffsetsRequest),
     Alter(AlterShareGroupOffsetsRequest),
@@ -50,7 +50,7 @@ pub enum Goal {
 
 /// Initialises the share state of a share group's `new` partitions, and then sends the heartbeat
 /// `response`.
-pub fn initialize<S: LogStore>(
+pub(crate) fn initialize<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     response: ShareGroupHeartbeatResponse,
@@ -70,7 +70,7 @@ pub fn initialize<S: LogStore>(
 
 /// Handles DeleteGroups: first deletes the stored partition state of any share groups, and then the
 /// groups themselves. The first step has no effect on groups of other kinds.
-pub fn delete_groups<S: LogStore>(
+pub(crate) fn delete_groups<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     body: Bytes,
@@ -100,7 +100,7 @@ pub fn delete_groups<S: LogStore>(
 
 /// Handles DescribeShareGroupOffsets by reading a summary of each partition's state from its share
 /// coordinator.
-pub fn describe<S: LogStore>(
+pub(crate) fn describe<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     mut asked: DescribeShareGroupOffsetsRequest,
@@ -123,7 +123,7 @@ pub fn describe<S: LogStore>(
 
 /// Handles AlterShareGroupOffsets by initialising the partitions' share state at the requested
 /// start offsets.
-pub fn alter<S: LogStore>(
+pub(crate) fn alter<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     asked: AlterShareGroupOffsetsRequest,
@@ -145,7 +145,7 @@ pub fn alter<S: LogStore>(
 }
 
 /// Handles DeleteShareGroupOffsets by deleting the group's share state for the requested topics.
-pub fn delete<S: LogStore>(
+pub(crate) fn delete<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     mut asked: DeleteShareGroupOffsetsRequest,
@@ -182,7 +182,7 @@ impl Goal {
     /// Builds the client's response from `jobs`, the finished operations on share group state.
     /// DeleteGroups gets no response yet: it continues to the group coordinators, which delete the
     /// groups themselves.
-    pub fn finish<S: LogStore>(
+    pub(crate) fn finish<S: LogStore>(
         self,
         env: &mut Env<'_, '_, S>,
         request: &Request,

@@ -20,7 +20,7 @@ use crate::request::ApiError;
 
 /// The results of acknowledging and fetching in one partition.
 #[derive(Clone, Debug)]
-pub struct PartitionOutcome<S: LogStore> {
+pub(crate) struct PartitionOutcome<S: LogStore> {
     pub acknowledged: Result<(), ApiError>,
     pub fetched: Option<Result<Acquired<S>, ApiError>>,
 }
@@ -38,7 +38,7 @@ impl<S: LogStore> PartitionOutcome<S> {
     /// Tells whether a waiting ShareFetch should respond now, because this partition has records or
     /// an error. `TopicAuthorizationFailed` is excepted, since it recurs on every fetch of the
     /// session and would prevent any waiting.
-    pub fn ends_wait(&self) -> bool {
+    pub(crate) fn ends_wait(&self) -> bool {
         match &self.fetched {
             Some(Err(error)) => error.code != ErrorCode::TopicAuthorizationFailed,
             fetched => fetched.is_some(),
@@ -47,7 +47,7 @@ impl<S: LogStore> PartitionOutcome<S> {
 }
 
 /// Responds with a top-level error.
-pub fn refusal<S: LogStore>(request: &Request, error: ErrorCode) -> Outcome<S> {
+pub(crate) fn refusal<S: LogStore>(request: &Request, error: ErrorCode) -> Outcome<S> {
     respond(
         request,
         ShareFetchResponse {
@@ -59,7 +59,7 @@ pub fn refusal<S: LogStore>(request: &Request, error: ErrorCode) -> Outcome<S> {
 }
 
 /// Responds with each partition's acquired records and acknowledgement result.
-pub fn reply<S: LogStore>(
+pub(crate) fn reply<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     acquisition_lock_timeout_ms: i32,

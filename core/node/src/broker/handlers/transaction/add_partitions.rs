@@ -31,7 +31,7 @@ const BROKERS_VERSION: i16 = 4;
 
 /// Splits an AddPartitionsToTxn request into one validated coordinator request for each
 /// transaction.
-pub fn steps(
+pub(crate) fn steps(
     image: &MetadataImage,
     version: i16,
     mut asked: AddPartitionsToTxnRequest,
@@ -117,7 +117,7 @@ fn coordinator_request(
 /// Turns AddOffsetsToTxn into a coordinator request that adds the group's `__consumer_offsets`
 /// partition to the transaction. If that topic does not exist yet, the partition is computed from
 /// `offsets.topic.num.partitions`.
-pub fn of_group<S: LogStore>(
+pub(crate) fn of_group<S: LogStore>(
     env: &Env<'_, '_, S>,
     asked: &AddOffsetsToTxnRequest,
 ) -> TransactionRequest {
@@ -142,7 +142,10 @@ pub fn of_group<S: LogStore>(
 }
 
 /// Builds the AddOffsetsToTxn response from the coordinator's result.
-pub fn group_added(request: &Request, answers: &[TransactionResponse]) -> AddOffsetsToTxnResponse {
+pub(crate) fn group_added(
+    request: &Request,
+    answers: &[TransactionResponse],
+) -> AddOffsetsToTxnResponse {
     let error = match answers {
         [TransactionResponse::Added(_, errors)] => errors.values().next().copied(),
         _ => None,
@@ -155,7 +158,10 @@ pub fn group_added(request: &Request, answers: &[TransactionResponse]) -> AddOff
 }
 
 /// Builds the AddPartitionsToTxn response from the coordinators' results.
-pub fn added(request: &Request, answers: Vec<TransactionResponse>) -> AddPartitionsToTxnResponse {
+pub(crate) fn added(
+    request: &Request,
+    answers: Vec<TransactionResponse>,
+) -> AddPartitionsToTxnResponse {
     let mut response = AddPartitionsToTxnResponse::default();
     for answer in answers {
         let TransactionResponse::Added(transactional_id, errors) = answer else {

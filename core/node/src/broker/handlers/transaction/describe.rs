@@ -24,13 +24,13 @@ use crate::coordinator::transaction::{
 use crate::request::repeats::drop_repeats;
 
 /// Returns the transactional ids to describe, without repeats.
-pub fn ids(mut asked: DescribeTransactionsRequest) -> Vec<Str> {
+pub(crate) fn ids(mut asked: DescribeTransactionsRequest) -> Vec<Str> {
     drop_repeats(&mut asked.transactional_ids, Str::clone);
     asked.transactional_ids
 }
 
 /// Splits DescribeTransactions into one coordinator request for each transactional id.
-pub fn questions(ids: &[Str]) -> Vec<ValidatedRequest> {
+pub(crate) fn questions(ids: &[Str]) -> Vec<ValidatedRequest> {
     ids.iter()
         .map(|id| Ok(TransactionRequest::Describe(id.clone())))
         .collect()
@@ -38,7 +38,10 @@ pub fn questions(ids: &[Str]) -> Vec<ValidatedRequest> {
 
 /// Builds the DescribeTransactions response from the coordinators' results, in the order of the
 /// transactional ids in `ids`.
-pub fn described(ids: &[Str], answers: Vec<TransactionResponse>) -> DescribeTransactionsResponse {
+pub(crate) fn described(
+    ids: &[Str],
+    answers: Vec<TransactionResponse>,
+) -> DescribeTransactionsResponse {
     let mut by_id = BTreeMap::new();
     for answer in answers {
         if let TransactionResponse::Described(id, found) = answer {
@@ -75,7 +78,7 @@ pub fn described(ids: &[Str], answers: Vec<TransactionResponse>) -> DescribeTran
 }
 
 /// Returns the partitions of `__transaction_state` that this broker leads.
-pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartition> {
+pub(crate) fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartition> {
     let Some(topic) = env.image().topic(TRANSACTION_TOPIC) else {
         return Vec::new();
     };
@@ -92,7 +95,7 @@ pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartit
 
 /// Builds the ListTransactions response from the coordinators' `answers`. It includes only
 /// transactions that pass the request's filters and that the principal may describe.
-pub fn listed(
+pub(crate) fn listed(
     asked: &ListTransactionsRequest,
     access: Access<'_>,
     now: Timestamp,

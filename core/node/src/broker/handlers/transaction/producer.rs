@@ -18,7 +18,10 @@ const END_TXN_EPOCH_VERSION: i16 = 5;
 
 /// Validates an InitProducerId request for the transaction coordinator. Returns `None` if it has no
 /// transactional id, since such a producer gets its producer id without a coordinator.
-pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<ValidatedRequest> {
+pub(crate) fn init(
+    config: &BrokerConfig,
+    asked: &InitProducerIdRequest,
+) -> Option<ValidatedRequest> {
     let refuse = |error| Some(Err(TransactionResponse::Producer(Err(error))));
     let current = match (asked.producer_id, asked.producer_epoch) {
         (-1, -1) => None,
@@ -49,7 +52,7 @@ pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<Vali
 }
 
 /// Converts a client's EndTxn request into the transaction coordinator's internal request type.
-pub fn end(version: i16, asked: &EndTxnRequest) -> TransactionRequest {
+pub(crate) fn end(version: i16, asked: &EndTxnRequest) -> TransactionRequest {
     let step = Step::End {
         producer: Producer {
             id: asked.producer_id,
@@ -66,7 +69,10 @@ pub fn end(version: i16, asked: &EndTxnRequest) -> TransactionRequest {
 }
 
 /// Builds the InitProducerId response from the transaction coordinator's result.
-pub fn initialized(request: &Request, answers: &[TransactionResponse]) -> InitProducerIdResponse {
+pub(crate) fn initialized(
+    request: &Request,
+    answers: &[TransactionResponse],
+) -> InitProducerIdResponse {
     let (error_code, Producer { id, epoch }) = outcome(request, answers);
     InitProducerIdResponse {
         error_code,
@@ -77,7 +83,7 @@ pub fn initialized(request: &Request, answers: &[TransactionResponse]) -> InitPr
 }
 
 /// Builds the EndTxn response from the coordinator's result.
-pub fn ended(request: &Request, answers: &[TransactionResponse]) -> EndTxnResponse {
+pub(crate) fn ended(request: &Request, answers: &[TransactionResponse]) -> EndTxnResponse {
     let (error_code, Producer { id, epoch }) = outcome(request, answers);
     EndTxnResponse {
         error_code,

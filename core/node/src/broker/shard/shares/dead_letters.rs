@@ -3,9 +3,9 @@
 //! A record is saved as archiving, then its letter is written with `acks=all`, and then it is saved
 //! as archived. The next leader writes the letters of the records that it finds archiving.
 
-use ottla_base::planted::Mutation;
-use ottla_base::trace::TraceEvent;
+use crate::trace::TraceEvent;
 use ottla_log::LogStore;
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
 
 use super::SharePartition;

@@ -41,7 +41,7 @@ struct Session {
 impl Sessions {
     /// Opens, updates or closes a member's share session, according to the epoch in `step`. Returns
     /// the partitions that the session has afterwards.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         member: &ShareMember,
         connection: ConnectionId,
@@ -90,7 +90,7 @@ impl Sessions {
     }
 
     /// Tells whether any member of this share group has a share session here.
-    pub fn has_group(&self, group: &Str) -> bool {
+    pub(crate) fn has_group(&self, group: &Str) -> bool {
         let first = ShareMember {
             group: group.clone(),
             id: Str::default(),
@@ -102,7 +102,7 @@ impl Sessions {
     }
 
     /// Ends the sessions of a closed connection. Returns the groups that have no session left.
-    pub fn connection_closed(&mut self, connection: ConnectionId) -> BTreeSet<Str> {
+    pub(crate) fn connection_closed(&mut self, connection: ConnectionId) -> BTreeSet<Str> {
         let ended = self
             .0
             .extract_if(.., |_, session| session.connection == connection);

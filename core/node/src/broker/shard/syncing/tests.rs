@@ -6,9 +6,9 @@ mod release;
 
 use ottla_base::ids::LogDirId;
 use ottla_log::LogStore as _;
-use ottla_log::record::BatchOptions;
 use ottla_log::sim_disk::Trouble;
 use ottla_protocol::ErrorCode;
+use ottla_record::BatchOptions;
 
 use self::harness::{Broker, batch};
 use crate::broker::shard::fixture::PARTITION;

@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 
 use ottla_base::backoff::Backoff;
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::{BatchBuilder, BatchOptions};
 use ottla_log::{LogStore, SegmentFiles};
+use ottla_planted::Mutation;
 use ottla_protocol::ErrorCode;
+use ottla_record::{BatchBuilder, BatchOptions};
 
 use super::RETRY_MS;
 use super::metadata::Waiter;
@@ -77,7 +77,7 @@ enum Step {
 
 impl<S: LogStore> Jobs<S> {
     /// Creates an empty set of tiered storage jobs, which copy, delete or verify remote segments.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             running: BTreeMap::new(),
             queues: Default::default(),
@@ -87,7 +87,7 @@ impl<S: LogStore> Jobs<S> {
 
     /// Forgets all of the shard's tiered storage jobs. The job counter is kept, so that numbers are
     /// not reused.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self {
             last: self.last,
             ..Self::new()
@@ -95,14 +95,14 @@ impl<S: LogStore> Jobs<S> {
     }
 
     /// Returns the message of a remote store failure that a running job has met, if any.
-    pub fn failure(&self) -> Option<&String> {
+    pub(crate) fn failure(&self) -> Option<&String> {
         self.running
             .values()
             .find_map(|job| job.store_failure.as_ref())
     }
 
     /// Queues the partition to be checked for remote segments to upload, delete or verify.
-    pub fn queue(&mut self, id: TopicIdPartition) {
+    pub(crate) fn queue(&mut self, id: TopicIdPartition) {
         self.queues
             .iter_mut()
             .filter(|queue| !queue.contains(&id))

@@ -8,8 +8,8 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_log::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
-use ottla_log::record::batches;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::batches;
 
 use super::RETRY_MS;
 use crate::broker::handlers::metadata::report_creation_failures;
@@ -60,13 +60,13 @@ pub(super) enum Waiter {
 impl MetadataReader {
     /// Returns the partition of `__remote_log_metadata` that holds the records about the partition
     /// `id`.
-    pub fn index_of(&self, id: TopicIdPartition) -> i32 {
+    pub(crate) fn index_of(&self, id: TopicIdPartition) -> i32 {
         metadata_partition(id, self.topic.map_or(1, |(_, count)| count.max(1)))
     }
 
     /// Parks `waiter` until the remote segment metadata of partition `id` is up to date. That is
     /// when the matching partition of `__remote_log_metadata` has next been read to its end.
-    pub fn wait(&mut self, id: TopicIdPartition, waiter: Waiter) {
+    pub(crate) fn wait(&mut self, id: TopicIdPartition, waiter: Waiter) {
         self.cursors
             .entry(self.index_of(id))
             .or_default()
@@ -75,7 +75,7 @@ impl MetadataReader {
     }
 
     /// Schedules a read of each partition of `__remote_log_metadata` that `broker` leads.
-    pub fn wait_for_led(&mut self, image: &MetadataImage, broker: i32) {
+    pub(crate) fn wait_for_led(&mut self, image: &MetadataImage, broker: i32) {
         let partitions = image
             .topic(METADATA_TOPIC)
             .into_iter()
@@ -91,7 +91,7 @@ impl MetadataReader {
 
     /// Sets the id and partition count of `__remote_log_metadata`. If they have changed, drops all
     /// read positions and returns true.
-    pub fn set_topic(&mut self, topic: Option<(Uuid, i32)>) -> bool {
+    pub(crate) fn set_topic(&mut self, topic: Option<(Uuid, i32)>) -> bool {
         let is_other = std::mem::replace(&mut self.topic, topic) != topic;
         self.cursors.retain(|_, _| !is_other);
         is_other

@@ -14,7 +14,7 @@ const ROUNDS_MAX: usize = 16;
 
 /// Runs the `uniform` assignor, and returns each member's partitions. It balances the group while
 /// moving few partitions. With equal subscriptions, members differ by at most one partition.
-pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+pub(crate) fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     let mut loads = vec![0; group.members.size()];
     for pool in &pools {
@@ -36,7 +36,7 @@ pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
 /// Runs the `simple` assignor of share groups, and returns each member's partitions. Partitions are
 /// spread evenly. If there are too few for every subscriber to get one, several members share a
 /// partition.
-pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+pub(crate) fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     for pool in &mut pools {
         let mut loads = vec![0; group.members.size()];
@@ -49,7 +49,7 @@ pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
 
 /// Runs Kafka's range assignor and returns each member's partitions. A member gets consecutive
 /// partitions of each topic, so that topics of equal size are co-partitioned.
-pub fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+pub(crate) fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let instances: Vec<_> = group
         .members
         .values()

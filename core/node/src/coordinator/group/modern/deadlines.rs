@@ -12,7 +12,7 @@ use crate::coordinator::group::{GroupCoordinator, GroupDecision, GroupState, Und
 
 impl Draft {
     /// Restarts a group member's session timeout.
-    pub fn extend_session(&mut self, member_id: &Str) {
+    pub(crate) fn extend_session(&mut self, member_id: &Str) {
         let member = self.group.members.get(member_id);
         let timeout_ms = match member.and_then(|member| member.metadata.classic.as_ref()) {
             Some(classic) => classic.session_timeout_ms,
@@ -41,7 +41,7 @@ impl Draft {
     }
 
     /// Adds a timer that fires in `in_ms` to this pending change of the group.
-    pub fn set_timer(&mut self, timer: Timer, in_ms: i32) {
+    pub(crate) fn set_timer(&mut self, timer: Timer, in_ms: i32) {
         self.timers
             .push((timer, self.now.monotonic.plus_ms(in_ms.into())));
     }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::Planted;
+use crate::trace::TraceEvent;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::TraceEvent;
+use ottla_planted::Planted;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::group::member_tombstones;
@@ -26,34 +26,34 @@ use crate::request::ApiError;
 
 /// The broker's configuration and the cluster metadata, as a group coordinator sees them.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub broker: Arc<BrokerConfig>,
     pub published: Arc<Published>,
     /// The offset of the last image that may have changed the matches of a regular expression.
-    pub names_offset: i64,
+    pub(crate) names_offset: i64,
 }
 
 /// The in-memory state of a consumer, share or streams group with members, such as cached results
 /// and delays. It is not in the log, so it is lost on failover.
 #[derive(Clone, Debug, Default)]
-pub struct SoftState {
+pub(crate) struct SoftState {
     /// The offset of the image against which the group's metadata hash was last verified.
     hashed_at: Option<i64>,
     /// The time before which a share group does not retry initializing its new partitions.
-    pub initializing_until: Instant,
+    pub(crate) initializing_until: Instant,
     /// The layout of a streams group's topology, and the offset of the image that it is for.
     pub layout: Option<(i64, Arc<Layout>)>,
     /// The end of a streams group's initial rebalance delay.
-    pub delayed_until: Instant,
+    pub(crate) delayed_until: Instant,
     /// The member that asked the whole stream application to stop.
-    pub shutdown_by: Option<Str>,
+    pub(crate) shutdown_by: Option<Str>,
     /// The changelog offsets that a streams group's members reported.
     pub reports: Reports,
 }
 
 /// A working copy of a group that the coordinator edits, with the records and timers that the edits
 /// have produced. Dropping it discards the edits.
-pub struct Draft {
+pub(crate) struct Draft {
     pub id: Str,
     pub group: ModernGroup,
     pub notes: SoftState,
@@ -69,7 +69,7 @@ pub struct Draft {
 /// The reason why a consumer group is downgraded to a classic one: its last KIP-848 member was
 /// removed, or was replaced by a static classic member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Downgrade {
+pub(crate) enum Downgrade {
     /// The member was removed, so its partitions need new owners.
     Removed,
     /// A static member of the classic protocol has taken its place.
@@ -78,7 +78,11 @@ pub enum Downgrade {
 
 impl GroupState {
     /// Returns the group, or GROUP_ID_NOT_FOUND if it is missing or of another kind.
-    pub fn group_of_kind(&self, id: &str, kind: GroupKind) -> Result<&ModernGroup, ApiError> {
+    pub(crate) fn group_of_kind(
+        &self,
+        id: &str,
+        kind: GroupKind,
+    ) -> Result<&ModernGroup, ApiError> {
         let sentence = match self.modern_group(id) {
             Some(group) if group.kind == kind => return Ok(group),
             None if !self.has_group(id) => format!("Group {id} not found."),
@@ -217,12 +221,12 @@ impl ModernGroup {
 
 impl Draft {
     /// Returns the cluster metadata that the group coordinator currently sees.
-    pub fn image(&self) -> &MetadataImage {
+    pub(crate) fn image(&self) -> &MetadataImage {
         &self.cluster.published.image
     }
 
     /// Returns the group's effective value of a numeric setting such as `session.timeout.ms`.
-    pub fn setting(&self, name: &str) -> i32 {
+    pub(crate) fn setting(&self, name: &str) -> i32 {
         self.settings().number(self.group.kind.name(), name)
     }
 
@@ -237,7 +241,7 @@ impl Draft {
 
     /// Applies a change to this working copy of the group, and queues the matching record for
     /// `__consumer_offsets`.
-    pub fn write(&mut self, change: Change) {
+    pub(crate) fn write(&mut self, change: Change) {
         self.group.apply(change.clone());
         self.records.push(GroupRecord::Modern {
             group: self.id.clone(),
@@ -247,7 +251,7 @@ impl Draft {
     }
 
     /// Returns a copy of the member with this id, or fails with UNKNOWN_MEMBER_ID.
-    pub fn member(&self, member_id: &Str) -> Result<Member, ApiError> {
+    pub(crate) fn member(&self, member_id: &Str) -> Result<Member, ApiError> {
         self.group.members.get(member_id).cloned().ok_or_else(|| {
             let sentence = format!("Member {member_id} is not a member of group {}.", self.id);
             ApiError::new(ErrorCode::UnknownMemberId, sentence)
@@ -255,7 +259,7 @@ impl Draft {
     }
 
     /// Refuses a new member of a full group.
-    pub fn check_room(&self, member_id: &Str) -> Result<(), ApiError> {
+    pub(crate) fn check_room(&self, member_id: &Str) -> Result<(), ApiError> {
         if self.group.members.contains_key(member_id) {
             return Ok(());
         }
@@ -273,7 +277,7 @@ impl Draft {
 
     /// Adds a record with a member's metadata if that is new or has changed, and returns whether it
     /// did.
-    pub fn describe_member(&mut self, member_id: &Str, metadata: MemberMetadata) -> bool {
+    pub(crate) fn describe_member(&mut self, member_id: &Str, metadata: MemberMetadata) -> bool {
         let member = self.group.members.get(member_id);
         let old = member.map(|member| member.metadata.clone());
         if old.as_deref() == Some(&metadata) {
@@ -287,7 +291,7 @@ impl Draft {
     /// Forces a log write for a join that changes nothing, by repeating the member's metadata
     /// record. The response then waits for that write to commit. This stops a zombie coordinator,
     /// which cannot commit, from admitting the member and serving it stale offsets.
-    pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
+    pub(crate) fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
         if member_epoch == JOIN_EPOCH && self.records.is_empty() {
             let member = self.group.members.get(member_id);
             let metadata = member.map(|member| member.metadata.clone());
@@ -296,7 +300,7 @@ impl Draft {
     }
 
     /// Writes the tombstones that remove a member, without raising the group epoch.
-    pub fn erase(&mut self, member_id: &Str) {
+    pub(crate) fn erase(&mut self, member_id: &Str) {
         for change in member_tombstones(member_id) {
             self.write(change);
         }
@@ -305,7 +309,7 @@ impl Draft {
     /// Removes members from the group, freeing their partitions or tasks at once. Normally raises
     /// the group epoch. If only classic-protocol members remain and the settings allow it, marks
     /// the group for downgrade to a classic group instead.
-    pub fn remove(&mut self, member_ids: &[Str]) {
+    pub(crate) fn remove(&mut self, member_ids: &[Str]) {
         for member_id in member_ids {
             let Ok(member) = self.member(member_id) else {
                 continue;
@@ -339,7 +343,7 @@ impl Draft {
 
     /// Raises the group epoch if the group's members or its topics' metadata have changed.
     /// `have_changed` tells whether the members have.
-    pub fn update_epoch(&mut self, have_changed: bool) {
+    pub(crate) fn update_epoch(&mut self, have_changed: bool) {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
@@ -347,7 +351,7 @@ impl Draft {
     /// subscribed topics' metadata or `facts`. `have_changed` reports a change of members. `facts`
     /// has the current Streams topology epoch and standby replica count, which are stored with the
     /// group epoch.
-    pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
+    pub(crate) fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {
             facts.metadata_hash = self.metadata_hash();
@@ -365,13 +369,13 @@ impl Draft {
 
     /// Makes the next heartbeat recompute the hash by which the group detects changes to its
     /// topics' metadata.
-    pub fn doubt_metadata_hash(&mut self) {
+    pub(crate) fn doubt_metadata_hash(&mut self) {
         self.notes.hashed_at = None;
     }
 
     /// Hashes the ids and partition counts of the subscribed topics, which is all the metadata that
     /// assignors use. Returns 0 if there are no topics.
-    pub fn metadata_hash(&self) -> i64 {
+    pub(crate) fn metadata_hash(&self) -> i64 {
         let topics = self
             .group
             .subscribed_topics()
@@ -391,7 +395,7 @@ impl Draft {
 
     /// Tells whether the group needs a new target assignment, and `assignment.interval.ms` has
     /// passed since the last one.
-    pub fn is_assignment_due(&self) -> bool {
+    pub(crate) fn is_assignment_due(&self) -> bool {
         let last = self.group.target_epoch.timestamp;
         // A future timestamp comes from another clock, and causes no delay.
         let pause = || last..last.saturating_add(self.setting("assignment.interval.ms").into());
@@ -400,7 +404,7 @@ impl Draft {
 
     /// Records the group's new target assignment and its epoch, skipping members whose target is
     /// unchanged. `targets` holds each member's partitions or tasks, in member id order.
-    pub fn set_targets(&mut self, targets: Vec<Units>) {
+    pub(crate) fn set_targets(&mut self, targets: Vec<Units>) {
         // Every assignor starts from the group's members, also from those that get nothing.
         debug_assert_eq!(targets.len(), self.group.members.size());
         for (member_id, target) in self.group.members.clone().keys().zip(targets) {

@@ -84,11 +84,11 @@ pub struct GroupEpoch {
     /// The epoch itself.
     pub number: i32,
     /// The hash of the topics that the group uses.
-    pub metadata_hash: i64,
+    pub(crate) metadata_hash: i64,
     /// The epoch of a topology whose topics are all in place, or −1.
-    pub validated_topology_epoch: i32,
+    pub(crate) validated_topology_epoch: i32,
     /// `streams.num.standby.replicas`
-    pub standby_replicas: Option<i32>,
+    pub(crate) standby_replicas: Option<i32>,
 }
 
 impl GroupEpoch {
@@ -132,9 +132,9 @@ pub struct ModernGroup {
     /// The target assignments, by member id.
     pub targets: Map<Str, Arc<Units>>,
     /// The matches of the members' regular expressions.
-    pub regexes: Map<Str, Arc<ConsumerGroupRegularExpressionValue>>,
+    pub(crate) regexes: Map<Str, Arc<ConsumerGroupRegularExpressionValue>>,
     /// The partitions in which a share group has state.
-    pub share_partitions: Arc<SharePartitions>,
+    pub(crate) share_partitions: Arc<SharePartitions>,
     /// The topology of a streams group.
     pub topology: Arc<StreamsGroupTopologyValue>,
     /// Soft state of a streams group, filled in only where the group is described.
@@ -190,7 +190,7 @@ impl ModernGroup {
 
     /// Tells whether the group's target assignment must be recomputed, because the group has
     /// changed since it was made.
-    pub fn needs_targets(&self) -> bool {
+    pub(crate) fn needs_targets(&self) -> bool {
         self.epoch.number > self.target_epoch.number
     }
 
@@ -222,7 +222,7 @@ impl ModernGroup {
     }
 
     /// Returns the topics that any member reads.
-    pub fn subscribed_topics(&self) -> BTreeSet<&Str> {
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<&Str> {
         if self.members.is_empty() {
             return BTreeSet::new();
         }
@@ -244,7 +244,7 @@ impl ModernGroup {
     /// Returns a hash that changes when a streams group's interactive query endpoints, or their
     /// tasks, change. It is 0 if there are no endpoints. A hash is used because an in-memory
     /// version counter would not survive a coordinator failover.
-    pub fn endpoints_digest(&self) -> i32 {
+    pub(crate) fn endpoints_digest(&self) -> i32 {
         self.index.endpoints_digest
     }
 

@@ -13,7 +13,7 @@ pub const JOIN_EPOCH: i32 = 0;
 /// The member epoch of a heartbeat that leaves.
 pub const LEAVE_EPOCH: i32 = -1;
 /// The member epoch of a static member that is away, and keeps its partitions for one session.
-pub const STATIC_LEAVE_EPOCH: i32 = -2;
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// An item that can be assigned to a group member: a topic partition, or a task of a Streams
 /// application.
@@ -57,7 +57,7 @@ impl Role {
 impl Unit {
     /// Returns this Streams task in the role `to`, such as standby instead of active. Returns
     /// `None` unless it is a task in the role `from`.
-    pub fn recast(&self, from: Role, to: Role) -> Option<Self> {
+    pub(crate) fn recast(&self, from: Role, to: Role) -> Option<Self> {
         match &self.source {
             Source::Subtopology(role, id) if *role == from => {
                 Some(Source::Subtopology(to, id.clone()).unit(self.partition))
@@ -101,7 +101,7 @@ pub fn by_topic<'a, T>(
 }
 
 /// Groups the tasks of one role by subtopology, calling `entry` once for each subtopology.
-pub fn by_subtopology<'a, T>(
+pub(crate) fn by_subtopology<'a, T>(
     units: impl IntoIterator<Item = &'a Unit>,
     role: Role,
     entry: impl Fn(Str, Vec<i32>) -> T,
@@ -211,13 +211,13 @@ pub struct CurrentAssignment {
     /// The member epoch.
     pub epoch: i32,
     /// The previous member epoch, still accepted because the response with the new one may be lost.
-    pub previous_epoch: i32,
+    pub(crate) previous_epoch: i32,
     /// The member's reconciliation state.
     pub state: MemberState,
     /// The units that the member may work on.
     pub assigned: BTreeMap<Unit, i32>,
     /// The units whose revocation the member has not confirmed yet.
-    pub revoking: BTreeMap<Unit, i32>,
+    pub(crate) revoking: BTreeMap<Unit, i32>,
 }
 
 impl CurrentAssignment {
@@ -229,7 +229,7 @@ impl CurrentAssignment {
 
     /// Tells whether the member has finished reconciling: it is stable, and its epoch is
     /// `target_epoch`.
-    pub fn has_reached(&self, target_epoch: i32) -> bool {
+    pub(crate) fn has_reached(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 }

@@ -25,10 +25,11 @@ mod reconcile;
 
 pub(super) use codec::{decode, encode};
 pub(super) use draft::{Cluster, Downgrade, Draft, SoftState};
-pub use group::{Change, GroupEpoch, GroupKind, ModernGroup, TargetEpoch};
+pub use group::{Change, GroupKind, ModernGroup};
+pub(crate) use group::{GroupEpoch, TargetEpoch};
+pub(crate) use member::{CurrentAssignment, MemberState, STATIC_LEAVE_EPOCH, by_subtopology};
 pub use member::{
-    CurrentAssignment, JOIN_EPOCH, LEAVE_EPOCH, Member, MemberMetadata, MemberState, Role,
-    STATIC_LEAVE_EPOCH, Source, Unit, Units, by_subtopology, by_topic,
+    JOIN_EPOCH, LEAVE_EPOCH, Member, MemberMetadata, Role, Source, Unit, Units, by_topic,
 };
 
 /// Returns a hash that is the same in every build and on every target, so that it may be stored.

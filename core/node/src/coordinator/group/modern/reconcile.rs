@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_base::planted::Mutation;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
+use ottla_planted::Mutation;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{
@@ -19,7 +19,7 @@ impl Draft {
     /// Looks up the member that sent a heartbeat; a new member gets a blank entry. Fails if the
     /// member is unknown or its epoch is fenced. `owned` holds the partitions or tasks that the
     /// heartbeat reports, if any.
-    pub fn sender(
+    pub(crate) fn sender(
         &self,
         member_id: &Str,
         epoch: i32,
@@ -59,7 +59,7 @@ impl Draft {
 
     /// Moves a member one step towards its target assignment, and returns its resulting assignment.
     /// `owned` holds the partitions or tasks that the member reports having.
-    pub fn reconcile(
+    pub(crate) fn reconcile(
         &mut self,
         member_id: &Str,
         owned: Option<&Units>,
@@ -188,7 +188,7 @@ impl Draft {
 
     /// Tells whether this member must wait for another to release `unit`, a partition or task.
     /// Always returns false in a share group, whose members share partitions.
-    pub fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
+    pub(crate) fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
         if self.group.kind == GroupKind::Share || self.planted.is(Mutation::AssignedBeforeRevoked) {
             return false;
         }

@@ -6,7 +6,7 @@ use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 use ottla_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-pub use partitions::{
+pub(crate) use partitions::{
     ShareGroupView, ShareInitialization, SharePartitions, ShareStateChange, ShareTopic, ShareTopics,
 };
 

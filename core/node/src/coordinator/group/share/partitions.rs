@@ -27,16 +27,16 @@ pub struct ShareTopic {
 }
 
 /// Partitions by topic id.
-pub type ShareTopics = BTreeMap<Uuid, ShareTopic>;
+pub(crate) type ShareTopics = BTreeMap<Uuid, ShareTopic>;
 
 /// The partitions whose share group state is being initialised, is initialised or is being deleted:
 /// Kafka's ShareGroupStatePartitionMetadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharePartitions {
     /// The partitions whose state was requested, and may or may not exist.
-    pub initializing: ShareTopics,
+    pub(crate) initializing: ShareTopics,
     /// The partitions whose state exists. Only these are assigned.
-    pub initialized: ShareTopics,
+    pub(crate) initialized: ShareTopics,
     /// Names, by id, of the topics whose state is being deleted in all partitions.
     pub deleting: BTreeMap<Uuid, Str>,
 }

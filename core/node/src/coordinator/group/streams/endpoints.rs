@@ -55,7 +55,7 @@ pub(super) fn partitions_by_endpoint(
 /// Hashes a streams member's interactive query endpoint and assigned tasks, so that a change to
 /// either can be detected. The members' hashes combine into [`ModernGroup::endpoints_digest`]. The
 /// result is never negative, and is 0 without an endpoint.
-pub fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
+pub(crate) fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
     let Some((host, port)) = &member.metadata.endpoint else {
         return 0;
     };

@@ -15,7 +15,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds
 use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
 pub(super) use topology::inputs;
-pub use warm_up::Reports;
+pub(crate) use warm_up::Reports;
 
 use super::modern::{
     Draft, GroupEpoch, GroupKind, JOIN_EPOCH, MemberMetadata, Role, Source, Units, by_subtopology,
@@ -27,7 +27,7 @@ use crate::request::{ApiError, RequestContext};
 
 /// A status code of a StreamsGroupHeartbeat response, numbered as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StreamsStatus {
+pub(crate) enum StreamsStatus {
     /// The member runs an older topology than the group.
     StaleTopology = 0,
     /// An input of the application does not exist.

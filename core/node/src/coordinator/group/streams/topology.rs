@@ -39,7 +39,7 @@ impl Draft {
 }
 
 /// Returns the topics that the tasks of a subtopology read.
-pub fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
+pub(crate) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     subtopology.source_topics.iter().chain(
         subtopology
             .repartition_source_topics

@@ -22,7 +22,7 @@ const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 /// The changelog offsets that each member of a streams group last reported for its tasks. They are
 /// not persisted: a new coordinator has them again after one heartbeat of each member.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Reports(Map<Str, Arc<TaskOffsetsReport>>);
+pub(crate) struct Reports(Map<Str, Arc<TaskOffsetsReport>>);
 
 /// A streams group member's report of how far it has restored each task's state. It gives a current
 /// offset and an end offset per task, each summed over the task's changelogs.

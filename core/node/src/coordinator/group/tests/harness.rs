@@ -29,23 +29,23 @@ use crate::coordinator::group::{
 use crate::coordinator::{Append, Appended, Coordinator, ReplayAt, Runtime, Token};
 
 /// Where the wall clock stands when a test begins.
-pub const EPOCH_MS: i64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 /// The group of tests that need only one.
-pub const GROUP: &str = "group";
+pub(crate) const GROUP: &str = "group";
 
 /// Keys and values as `__consumer_offsets` would hold them.
 #[derive(Clone, Debug, Default)]
-pub struct Log {
+pub(crate) struct Log {
     pub records: Vec<(Bytes, Option<Bytes>)>,
     /// The next append fails with this.
     pub failure: Option<ErrorCode>,
     /// Appends do not commit until the test says so.
-    pub holds_back: bool,
+    pub(crate) holds_back: bool,
     pub high_watermark: i64,
 }
 
 impl Log {
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         i64::try_from(self.records.len()).unwrap()
     }
 }
@@ -76,7 +76,7 @@ impl Append<GroupRecord> for Log {
 
 /// A coordinator and its surroundings.
 #[derive(Clone, Debug)]
-pub struct Harness {
+pub(crate) struct Harness {
     pub runtime: Runtime<GroupCoordinator>,
     pub log: Log,
     pub now_ms: i64,
@@ -86,7 +86,7 @@ pub struct Harness {
 
 /// The values that a client sends in JoinGroup.
 #[derive(Clone, Debug)]
-pub struct Member {
+pub(crate) struct Member {
     pub group: &'static str,
     pub version: i16,
     pub member_id: String,
@@ -99,7 +99,7 @@ pub struct Member {
 
 impl Member {
     /// A consumer of topic `t` that has never joined.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             group: GROUP,
             version: 9,
@@ -113,23 +113,23 @@ impl Member {
     }
 
     /// A static member.
-    pub fn fixed(instance_id: &'static str) -> Self {
+    pub(crate) fn fixed(instance_id: &'static str) -> Self {
         Self {
             instance_id: Some(instance_id),
             ..Self::new()
         }
     }
 
-    pub fn id(&self) -> Str {
+    pub(crate) fn id(&self) -> Str {
         Str::from(self.member_id.as_str())
     }
 
-    pub fn instance(&self) -> Option<Str> {
+    pub(crate) fn instance(&self) -> Option<Str> {
         self.instance_id.map(Str::from)
     }
 
     /// Takes over what a join told it.
-    pub fn learn(&mut self, joined: &JoinGroupResponse) {
+    pub(crate) fn learn(&mut self, joined: &JoinGroupResponse) {
         self.member_id = joined.member_id.to_string();
         self.generation_id = joined.generation_id;
     }
@@ -137,16 +137,16 @@ impl Member {
 
 impl Harness {
     /// Kafka's defaults.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with(GroupConfig::default())
     }
 
-    pub fn with(config: GroupConfig) -> Self {
+    pub(crate) fn with(config: GroupConfig) -> Self {
         Self::load(Log::default(), config, 0, 7)
     }
 
     /// A coordinator that loads `log`.
-    pub fn load(log: Log, config: GroupConfig, now_ms: i64, seed: u64) -> Self {
+    pub(crate) fn load(log: Log, config: GroupConfig, now_ms: i64, seed: u64) -> Self {
         let state = replayed(&log);
         let runtime = Runtime::loaded(
             GroupCoordinator::new(config),
@@ -164,7 +164,7 @@ impl Harness {
     }
 
     /// Asks; the answer is looked for with [`Harness::take`].
-    pub fn ask(&mut self, request: GroupRequest) -> Token {
+    pub(crate) fn ask(&mut self, request: GroupRequest) -> Token {
         self.requests += 1;
         let token = Token {
             connection: ConnectionId(1),
@@ -177,18 +177,18 @@ impl Harness {
     }
 
     /// Sends a request that must be answered at once.
-    pub fn answer(&mut self, request: GroupRequest) -> GroupResponse {
+    pub(crate) fn answer(&mut self, request: GroupRequest) -> GroupResponse {
         let token = self.ask(request);
         self.take(token).expect("an answer at once")
     }
 
     /// The answer, if there is one.
-    pub fn take(&mut self, token: Token) -> Option<GroupResponse> {
+    pub(crate) fn take(&mut self, token: Token) -> Option<GroupResponse> {
         self.answers.remove(&token)
     }
 
     /// Lets time pass, deadline by deadline.
-    pub fn pass(&mut self, ms: i64) {
+    pub(crate) fn pass(&mut self, ms: i64) {
         let until = self.now_ms + ms;
         while let Some(deadline) = self.runtime.deadline() {
             let due = i64::try_from(deadline.0.div_ceil(1_000)).unwrap();
@@ -203,7 +203,7 @@ impl Harness {
     }
 
     /// Everything appended commits.
-    pub fn commit_log(&mut self) {
+    pub(crate) fn commit_log(&mut self) {
         self.log.high_watermark = self.log.end();
         self.runtime
             .high_watermark_advanced(self.log.high_watermark);
@@ -219,7 +219,7 @@ impl Harness {
 
     // ---- what clients do ----
 
-    pub fn join(&mut self, member: &Member) -> Token {
+    pub(crate) fn join(&mut self, member: &Member) -> Token {
         let protocols = member
             .protocols
             .iter()
@@ -245,7 +245,7 @@ impl Harness {
     }
 
     /// Joins, with the id that it is sent back for.
-    pub fn join_with_id(&mut self, member: &mut Member) -> Token {
+    pub(crate) fn join_with_id(&mut self, member: &mut Member) -> Token {
         if member.member_id.is_empty() && member.instance_id.is_none() && member.version >= 4 {
             let token = self.join(member);
             let refused = self.joined(token);
@@ -255,7 +255,7 @@ impl Harness {
         self.join(member)
     }
 
-    pub fn joined(&mut self, token: Token) -> JoinGroupResponse {
+    pub(crate) fn joined(&mut self, token: Token) -> JoinGroupResponse {
         match self.take(token) {
             Some(GroupResponse::JoinGroup(response)) => response,
             other => panic!("{other:?}"),
@@ -263,12 +263,16 @@ impl Harness {
     }
 
     /// The error of a join that is answered at once.
-    pub fn join_error(&mut self, member: &Member) -> ErrorCode {
+    pub(crate) fn join_error(&mut self, member: &Member) -> ErrorCode {
         let token = self.join(member);
         error(self.joined(token).error_code)
     }
 
-    pub fn sync(&mut self, member: &Member, assignments: &[(&Member, &'static str)]) -> Token {
+    pub(crate) fn sync(
+        &mut self,
+        member: &Member,
+        assignments: &[(&Member, &'static str)],
+    ) -> Token {
         let assignments = assignments
             .iter()
             .map(|(member, bytes)| SyncGroupRequestAssignment {
@@ -289,19 +293,19 @@ impl Harness {
         })
     }
 
-    pub fn synced(&mut self, token: Token) -> SyncGroupResponse {
+    pub(crate) fn synced(&mut self, token: Token) -> SyncGroupResponse {
         match self.take(token) {
             Some(GroupResponse::SyncGroup(response)) => response,
             other => panic!("{other:?}"),
         }
     }
 
-    pub fn sync_error(&mut self, member: &Member) -> ErrorCode {
+    pub(crate) fn sync_error(&mut self, member: &Member) -> ErrorCode {
         let token = self.sync(member, &[]);
         error(self.synced(token).error_code)
     }
 
-    pub fn heartbeat(&mut self, member: &Member) -> ErrorCode {
+    pub(crate) fn heartbeat(&mut self, member: &Member) -> ErrorCode {
         let response = self.answer(GroupRequest::Heartbeat(HeartbeatRequest {
             group_id: Str::from(member.group),
             generation_id: member.generation_id,
@@ -314,7 +318,7 @@ impl Harness {
         }
     }
 
-    pub fn leave(
+    pub(crate) fn leave(
         &mut self,
         version: i16,
         group: &str,
@@ -344,11 +348,11 @@ impl Harness {
     }
 
     /// Commits offset `offset` of `topic`-0 as `member`.
-    pub fn commit(&mut self, member: &Member, topic: &str, offset: i64) -> ErrorCode {
+    pub(crate) fn commit(&mut self, member: &Member, topic: &str, offset: i64) -> ErrorCode {
         self.commit_with(commit_request(member, topic, offset), 9)
     }
 
-    pub fn commit_with(&mut self, request: OffsetCommitRequest, version: i16) -> ErrorCode {
+    pub(crate) fn commit_with(&mut self, request: OffsetCommitRequest, version: i16) -> ErrorCode {
         match self.answer(GroupRequest::OffsetCommit { version, request }) {
             GroupResponse::OffsetCommit(response) => {
                 error(response.topics[0].partitions[0].error_code)
@@ -357,7 +361,7 @@ impl Harness {
         }
     }
 
-    pub fn fetch(
+    pub(crate) fn fetch(
         &mut self,
         group: OffsetFetchRequestGroup,
         require_stable: bool,
@@ -372,7 +376,7 @@ impl Harness {
     }
 
     /// The committed offset of `topic`-0; −1: none.
-    pub fn committed(&mut self, group: &str, topic: &str) -> i64 {
+    pub(crate) fn committed(&mut self, group: &str, topic: &str) -> i64 {
         let topics = vec![OffsetFetchRequestTopics {
             name: Str::from(topic),
             partition_indexes: vec![0],
@@ -387,7 +391,7 @@ impl Harness {
     }
 
     /// State and protocol of a group, as DescribeGroups shows them.
-    pub fn described(&mut self, group: &str) -> String {
+    pub(crate) fn described(&mut self, group: &str) -> String {
         let request = GroupRequest::DescribeGroups {
             version: 5,
             groups: vec![Str::from(group)],
@@ -404,7 +408,7 @@ impl Harness {
     }
 
     /// Members that join, share partitions and are settled; the first one leads.
-    pub fn settle<const N: usize>(&mut self, mut members: [Member; N]) -> [Member; N] {
+    pub(crate) fn settle<const N: usize>(&mut self, mut members: [Member; N]) -> [Member; N] {
         let tokens: Vec<Token> = members
             .iter_mut()
             .map(|member| self.join_with_id(member))
@@ -428,7 +432,7 @@ impl Harness {
 }
 
 /// The state that a log holds.
-pub fn replayed(log: &Log) -> GroupState {
+pub(crate) fn replayed(log: &Log) -> GroupState {
     let mut state = GroupState::default();
     for (offset, (key, value)) in (0_i64..).zip(&log.records) {
         let record = GroupRecord::decode(key, value.as_deref()).unwrap();
@@ -444,7 +448,7 @@ pub fn replayed(log: &Log) -> GroupState {
 }
 
 /// A commit of one offset of `topic`-0.
-pub fn commit_request(member: &Member, topic: &str, offset: i64) -> OffsetCommitRequest {
+pub(crate) fn commit_request(member: &Member, topic: &str, offset: i64) -> OffsetCommitRequest {
     OffsetCommitRequest {
         group_id: Str::from(member.group),
         generation_id_or_member_epoch: member.generation_id,
@@ -464,7 +468,7 @@ pub fn commit_request(member: &Member, topic: &str, offset: i64) -> OffsetCommit
 }
 
 /// A subscription as Kafka's consumers write it.
-pub fn subscription(topics: &[&str]) -> Vec<u8> {
+pub(crate) fn subscription(topics: &[&str]) -> Vec<u8> {
     let mut bytes = vec![0, 1, 0, 0, 0, u8::try_from(topics.len()).unwrap()];
     for topic in topics {
         bytes.extend([0, u8::try_from(topic.len()).unwrap()]);
@@ -475,13 +479,13 @@ pub fn subscription(topics: &[&str]) -> Vec<u8> {
 }
 
 /// Both clocks at `ms`.
-pub fn now(ms: i64) -> Now {
+pub(crate) fn now(ms: i64) -> Now {
     Now {
         monotonic: Instant(u64::try_from(ms).unwrap() * 1_000),
         wall: EPOCH_MS + ms,
     }
 }
 
-pub fn error(code: i16) -> ErrorCode {
+pub(crate) fn error(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap()
 }

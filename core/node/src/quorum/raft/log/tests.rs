@@ -3,8 +3,8 @@
 use std::io::IoSlice;
 
 use ottla_log::MemoryStore;
-use ottla_log::record::compression::Compressors;
-use ottla_log::record::{Batch, BatchBuilder, BatchOptions};
+use ottla_record::compression::Compressors;
+use ottla_record::{Batch, BatchBuilder, BatchOptions};
 
 use super::*;
 use crate::metadata::MetadataVersion;

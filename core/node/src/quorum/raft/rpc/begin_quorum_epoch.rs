@@ -15,7 +15,7 @@ use crate::quorum::raft::voters::ReplicaKey;
 
 /// A parsed BeginQuorumEpoch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Begin {
+pub(crate) struct Begin {
     /// The leader, with all its listeners unless the request's version lacks them.
     pub leader: LeaderView,
     /// The voter that the request is addressed to, if it names one.
@@ -23,7 +23,11 @@ pub struct Begin {
 }
 
 /// Builds the BeginQuorumEpoch request that tells `voter` that this node is the leader of `epoch`.
-pub fn request(config: &QuorumConfig, epoch: i32, voter: ReplicaKey) -> BeginQuorumEpochRequest {
+pub(crate) fn request(
+    config: &QuorumConfig,
+    epoch: i32,
+    voter: ReplicaKey,
+) -> BeginQuorumEpochRequest {
     let partition = PartitionData {
         partition_index: 0,
         voter_directory_id: voter.directory_id,
@@ -50,7 +54,10 @@ pub fn request(config: &QuorumConfig, epoch: i32, voter: ReplicaKey) -> BeginQuo
 
 /// Extracts the new leader and the addressed voter from a BeginQuorumEpoch request. Returns a
 /// top-level error code unless the request is for this cluster and only the quorum's partition.
-pub fn read(config: &QuorumConfig, request: &BeginQuorumEpochRequest) -> Result<Begin, ErrorCode> {
+pub(crate) fn read(
+    config: &QuorumConfig,
+    request: &BeginQuorumEpochRequest,
+) -> Result<Begin, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
@@ -77,7 +84,7 @@ pub fn read(config: &QuorumConfig, request: &BeginQuorumEpochRequest) -> Result<
 }
 
 /// Builds a BeginQuorumEpoch response with only a top-level error.
-pub fn refusal(error: ErrorCode) -> BeginQuorumEpochResponse {
+pub(crate) fn refusal(error: ErrorCode) -> BeginQuorumEpochResponse {
     BeginQuorumEpochResponse {
         error_code: error.code(),
         ..BeginQuorumEpochResponse::default()
@@ -86,7 +93,7 @@ pub fn refusal(error: ErrorCode) -> BeginQuorumEpochResponse {
 
 /// Builds a BeginQuorumEpoch response with `error` and the leader that this replica knows. From
 /// version 1 on it includes the leader's endpoint.
-pub fn response(
+pub(crate) fn response(
     config: &QuorumConfig,
     version: i16,
     error: ErrorCode,
@@ -122,7 +129,7 @@ pub fn response(
 
 /// Extracts the partition's error code, leader and epoch from a BeginQuorumEpoch response. Fails if
 /// the response has a top-level error, or does not have exactly one partition.
-pub fn read_response(
+pub(crate) fn read_response(
     config: &QuorumConfig,
     response: &BeginQuorumEpochResponse,
 ) -> Result<Answer, ErrorCode> {

@@ -13,7 +13,7 @@ use crate::quorum::raft::leader::{Description, ReplicaView};
 
 /// Builds an error response. UNKNOWN_TOPIC_OR_PARTITION is set on each requested partition, and any
 /// other error at the top level.
-pub fn refusal(request: &DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse {
+pub(crate) fn refusal(request: &DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse {
     if error != ErrorCode::UnknownTopicOrPartition {
         let error_code = error.code();
         let error_message = Some(error.message().into());
@@ -43,7 +43,7 @@ pub fn refusal(request: &DescribeQuorumRequest, error: ErrorCode) -> DescribeQuo
 }
 
 /// Tells whether the request names exactly the quorum's one partition.
-pub fn is_valid(config: &QuorumConfig, request: &DescribeQuorumRequest) -> bool {
+pub(crate) fn is_valid(config: &QuorumConfig, request: &DescribeQuorumRequest) -> bool {
     let topic = single(&request.topics);
     let partition = topic.and_then(|topic| Some((topic, single(&topic.partitions)?)));
     partition.is_some_and(|(topic, partition)| {
@@ -53,7 +53,7 @@ pub fn is_valid(config: &QuorumConfig, request: &DescribeQuorumRequest) -> bool 
 
 /// Builds the leader's DescribeQuorum response, with the progress of each voter and observer, and
 /// the voters' listeners.
-pub fn response<'a>(
+pub(crate) fn response<'a>(
     config: &QuorumConfig,
     description: &Description,
     voters: impl Iterator<Item = &'a Voter>,

@@ -15,16 +15,16 @@ use crate::quorum::raft::voters::ReplicaKey;
 
 /// A parsed EndQuorumEpoch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct End {
+pub(crate) struct End {
     /// The resigning leader, with all its listeners unless the request's version lacks them.
     pub leader: LeaderView,
     /// The preferred successors, the best first. Version 0 has no directory ids.
-    pub preferred: Vec<ReplicaKey>,
+    pub(crate) preferred: Vec<ReplicaKey>,
 }
 
 /// Builds the EndQuorumEpoch request with which the leader of `epoch` resigns. `preferred` lists
 /// its preferred successors.
-pub fn request(
+pub(crate) fn request(
     config: &QuorumConfig,
     epoch: i32,
     preferred: &[ReplicaKey],
@@ -59,7 +59,10 @@ pub fn request(
 
 /// Parses an EndQuorumEpoch request, checking its cluster id and partition. The error is the
 /// response's top-level error code.
-pub fn read(config: &QuorumConfig, request: &EndQuorumEpochRequest) -> Result<End, ErrorCode> {
+pub(crate) fn read(
+    config: &QuorumConfig,
+    request: &EndQuorumEpochRequest,
+) -> Result<End, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
@@ -93,7 +96,7 @@ pub fn read(config: &QuorumConfig, request: &EndQuorumEpochRequest) -> Result<En
 }
 
 /// Builds an EndQuorumEpoch response that carries only a top-level error.
-pub fn refusal(error: ErrorCode) -> EndQuorumEpochResponse {
+pub(crate) fn refusal(error: ErrorCode) -> EndQuorumEpochResponse {
     EndQuorumEpochResponse {
         error_code: error.code(),
         ..EndQuorumEpochResponse::default()
@@ -102,7 +105,7 @@ pub fn refusal(error: ErrorCode) -> EndQuorumEpochResponse {
 
 /// Builds an EndQuorumEpoch response with the known leader and epoch, and from version 1 on the
 /// leader's endpoint.
-pub fn response(
+pub(crate) fn response(
     config: &QuorumConfig,
     version: i16,
     error: ErrorCode,
@@ -138,7 +141,7 @@ pub fn response(
 
 /// Reads the partition's error code and the leader from an EndQuorumEpoch response. Fails if the
 /// response has a top-level error, or not exactly one partition.
-pub fn read_response(
+pub(crate) fn read_response(
     config: &QuorumConfig,
     response: &EndQuorumEpochResponse,
 ) -> Result<Answer, ErrorCode> {

@@ -18,7 +18,7 @@ use crate::quorum::raft::voters::ReplicaKey;
 
 /// A parsed Fetch request of a follower or an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fetch {
+pub(crate) struct Fetch {
     /// The fetching replica; a negative id stands for a client that is no replica.
     pub replica: ReplicaKey,
     /// The replica's current epoch.
@@ -26,7 +26,7 @@ pub struct Fetch {
     /// The replica's log end offset.
     pub offset: i64,
     /// The epoch of the replica's last record.
-    pub last_epoch: i32,
+    pub(crate) last_epoch: i32,
     /// The replica's high watermark: −1 if it is unknown, `i64::MAX` if the request omits it.
     pub high_watermark: i64,
     /// The longest time to wait for new records, ms.
@@ -38,19 +38,19 @@ pub struct Fetch {
 /// The Raft leader's response to a Fetch: records, a diverging epoch or a snapshot's id, with its
 /// high watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fetched {
+pub(crate) struct Fetched {
     /// The error code and the current leader.
     pub answer: Answer,
     /// The leader's high watermark; −1 while it is unknown.
     pub high_watermark: i64,
     /// Whether the follower has to truncate or fetch a snapshot. If so, there are no records.
-    pub validity: Validity,
+    pub(crate) validity: Validity,
     /// Whole batches, perhaps with the beginning of another.
     pub records: Bytes,
 }
 
 /// Converts a Raft replica's fetch to a Kafka Fetch request.
-pub fn request(config: &QuorumConfig, fetch: &Fetch) -> FetchRequest {
+pub(crate) fn request(config: &QuorumConfig, fetch: &Fetch) -> FetchRequest {
     let partition = FetchPartition {
         partition: 0,
         current_leader_epoch: fetch.epoch,
@@ -81,7 +81,7 @@ pub fn request(config: &QuorumConfig, fetch: &Fetch) -> FetchRequest {
 
 /// Adapts a Fetch request to `version`: before version 15 the replica id is a top-level field, not
 /// part of `replica_state`.
-pub fn for_version(request: &mut FetchRequest, version: i16) {
+pub(crate) fn for_version(request: &mut FetchRequest, version: i16) {
     if version < 15 {
         request.replica_id = request.replica_state.replica_id;
         request.replica_state = ReplicaState::default();
@@ -90,7 +90,7 @@ pub fn for_version(request: &mut FetchRequest, version: i16) {
 
 /// Extracts a Raft fetch from a Fetch request. Returns a top-level error code unless the request is
 /// for this cluster and only the quorum's partition.
-pub fn read(
+pub(crate) fn read(
     config: &QuorumConfig,
     version: i16,
     request: &FetchRequest,
@@ -127,7 +127,7 @@ pub fn read(
 }
 
 /// Builds a Fetch response with only a top-level error.
-pub fn refusal(error: ErrorCode) -> FetchResponse {
+pub(crate) fn refusal(error: ErrorCode) -> FetchResponse {
     FetchResponse {
         error_code: error.code(),
         ..FetchResponse::default()
@@ -135,7 +135,7 @@ pub fn refusal(error: ErrorCode) -> FetchResponse {
 }
 
 /// Converts the result of a Raft fetch to a Fetch response. `start_offset` is the log start offset.
-pub fn response(
+pub(crate) fn response(
     config: &QuorumConfig,
     version: i16,
     start_offset: i64,
@@ -199,7 +199,7 @@ pub fn response(
 
 /// Extracts the Raft log's partition from a Fetch response. Fails if the response has a top-level
 /// error, or does not have exactly one partition. The partition's own error is part of the result.
-pub fn read_response(
+pub(crate) fn read_response(
     config: &QuorumConfig,
     response: &FetchResponse,
 ) -> Result<Fetched, ErrorCode> {

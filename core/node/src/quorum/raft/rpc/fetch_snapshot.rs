@@ -16,7 +16,7 @@ use crate::quorum::raft::voters::ReplicaKey;
 
 /// A parsed FetchSnapshot request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchSnapshot {
+pub(crate) struct FetchSnapshot {
     /// The fetching replica.
     pub replica: ReplicaKey,
     /// The replica's current epoch.
@@ -31,7 +31,7 @@ pub struct FetchSnapshot {
 /// The leader's response to FetchSnapshot: one chunk of a snapshot, with its position and the
 /// snapshot's total size.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchedSnapshot {
+pub(crate) struct FetchedSnapshot {
     /// The error code and the current leader.
     pub answer: Answer,
     pub id: SnapshotId,
@@ -44,7 +44,7 @@ pub struct FetchedSnapshot {
 }
 
 /// Builds the FetchSnapshot protocol message for `fetch`.
-pub fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotRequest {
+pub(crate) fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotRequest {
     let partition = PartitionSnapshot {
         partition: 0,
         current_leader_epoch: fetch.epoch,
@@ -68,7 +68,7 @@ pub fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotReq
 
 /// Parses the request. An error applies to the whole request, except
 /// [`ErrorCode::UnknownTopicOrPartition`], which applies to the requested partition.
-pub fn read(
+pub(crate) fn read(
     config: &QuorumConfig,
     request: &FetchSnapshotRequest,
 ) -> Result<FetchSnapshot, ErrorCode> {
@@ -97,7 +97,7 @@ pub fn read(
 
 /// Builds a FetchSnapshot error response. `UNKNOWN_TOPIC_OR_PARTITION` is set on the single
 /// requested partition, and any other error at the top level.
-pub fn refusal(request: &FetchSnapshotRequest, error: ErrorCode) -> FetchSnapshotResponse {
+pub(crate) fn refusal(request: &FetchSnapshotRequest, error: ErrorCode) -> FetchSnapshotResponse {
     let asked = single(&request.topics).and_then(|topic| Some((topic, single(&topic.partitions)?)));
     let (ErrorCode::UnknownTopicOrPartition, Some((topic, partition))) = (error, asked) else {
         return FetchSnapshotResponse {
@@ -123,7 +123,7 @@ pub fn refusal(request: &FetchSnapshotRequest, error: ErrorCode) -> FetchSnapsho
 }
 
 /// Converts a chunk of a Raft snapshot, or the error in `fetched`, to a FetchSnapshot response.
-pub fn response(
+pub(crate) fn response(
     config: &QuorumConfig,
     version: i16,
     fetched: FetchedSnapshot,
@@ -175,7 +175,7 @@ pub fn response(
 
 /// Parses a FetchSnapshot response. Fails on a top-level error, or unless it has exactly one
 /// partition. The partition's own error code is part of the result.
-pub fn read_response(
+pub(crate) fn read_response(
     config: &QuorumConfig,
     response: &FetchSnapshotResponse,
 ) -> Result<FetchedSnapshot, ErrorCode> {

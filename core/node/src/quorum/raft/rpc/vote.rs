@@ -12,13 +12,13 @@ use crate::quorum::raft::voters::ReplicaKey;
 
 /// A request for a vote or pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Vote {
+pub(crate) struct Vote {
     /// The candidate.
     pub replica: ReplicaKey,
     /// The epoch of the candidacy; in a pre-vote, the sender's current epoch.
     pub epoch: i32,
     /// The epoch of the candidate's last record.
-    pub last_epoch: i32,
+    pub(crate) last_epoch: i32,
     /// The candidate's log end offset.
     pub last_offset: i64,
     /// Whether this is a pre-vote, which does not bind the voter.
@@ -28,7 +28,7 @@ pub struct Vote {
 }
 
 /// Builds the Vote request with which a replica asks a voter for its vote or pre-vote.
-pub fn request(config: &QuorumConfig, vote: &Vote) -> VoteRequest {
+pub(crate) fn request(config: &QuorumConfig, vote: &Vote) -> VoteRequest {
     let voter = vote.voter.unwrap_or(ReplicaKey {
         id: -1,
         ..ReplicaKey::default()
@@ -55,7 +55,7 @@ pub fn request(config: &QuorumConfig, vote: &Vote) -> VoteRequest {
 
 /// Parses a Vote request. Fails with the response's top-level error code if the request is for
 /// another cluster, or not for exactly this quorum's partition.
-pub fn read(config: &QuorumConfig, request: &VoteRequest) -> Result<Vote, ErrorCode> {
+pub(crate) fn read(config: &QuorumConfig, request: &VoteRequest) -> Result<Vote, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
@@ -81,7 +81,7 @@ pub fn read(config: &QuorumConfig, request: &VoteRequest) -> Result<Vote, ErrorC
 }
 
 /// Builds a Vote response with only a top-level error code.
-pub fn refusal(error: ErrorCode) -> VoteResponse {
+pub(crate) fn refusal(error: ErrorCode) -> VoteResponse {
     VoteResponse {
         error_code: error.code(),
         ..VoteResponse::default()
@@ -90,7 +90,7 @@ pub fn refusal(error: ErrorCode) -> VoteResponse {
 
 /// Builds the response to a Vote request, with the leader and epoch that this replica knows. From
 /// version 1 it includes the leader's address.
-pub fn response(
+pub(crate) fn response(
     config: &QuorumConfig,
     version: i16,
     error: ErrorCode,
@@ -128,7 +128,7 @@ pub fn response(
 
 /// Parses a Vote response into the partition's error and known leader, and whether the vote was
 /// granted. Fails if the response has a top-level error, or not exactly one partition.
-pub fn read_response(
+pub(crate) fn read_response(
     config: &QuorumConfig,
     response: &VoteResponse,
 ) -> Result<(Answer, bool), ErrorCode> {

@@ -18,7 +18,7 @@ use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
 /// The result of a voter change. An error has a code, and a message where Kafka has one.
-pub type Outcome = Result<(), (ErrorCode, Option<String>)>;
+pub(crate) type Outcome = Result<(), (ErrorCode, Option<String>)>;
 
 /// Converts the outcome of a change to the Raft voter set into the response's error code and
 /// message.
@@ -34,7 +34,7 @@ fn split(outcome: Outcome) -> (i16, Option<Str>) {
 
 /// Builds the AddRaftVoter request by which this node asks to become a voter (auto-join). The
 /// leader may respond before the change is committed.
-pub fn add_request(config: &QuorumConfig) -> AddRaftVoterRequest {
+pub(crate) fn add_request(config: &QuorumConfig) -> AddRaftVoterRequest {
     let listeners = config.endpoints.iter();
     AddRaftVoterRequest {
         cluster_id: Some(config.cluster_id.clone()),
@@ -53,7 +53,7 @@ pub fn add_request(config: &QuorumConfig) -> AddRaftVoterRequest {
 }
 
 /// Returns the new voter's endpoints from an AddRaftVoter request.
-pub fn add_endpoints(request: &AddRaftVoterRequest) -> Endpoints {
+pub(crate) fn add_endpoints(request: &AddRaftVoterRequest) -> Endpoints {
     let listeners = request.listeners.iter();
     listeners
         .map(|one| (one.name.detached(), one.host.detached(), one.port))
@@ -61,7 +61,7 @@ pub fn add_endpoints(request: &AddRaftVoterRequest) -> Endpoints {
 }
 
 /// Builds the AddRaftVoter response for this outcome.
-pub fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
+pub(crate) fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
     let (error_code, error_message) = split(outcome);
     AddRaftVoterResponse {
         throttle_time_ms: 0,
@@ -73,7 +73,7 @@ pub fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
 /// Builds the RemoveRaftVoter request for the voter `key`. A node that joins the quorum
 /// automatically uses it to remove its own stale entry, which has its node id but an old directory
 /// id.
-pub fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoterRequest {
+pub(crate) fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoterRequest {
     RemoveRaftVoterRequest {
         cluster_id: Some(config.cluster_id.clone()),
         voter_id: key.id,
@@ -82,7 +82,7 @@ pub fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoter
 }
 
 /// Builds the RemoveRaftVoter response for this outcome.
-pub fn remove_response(outcome: Outcome) -> RemoveRaftVoterResponse {
+pub(crate) fn remove_response(outcome: Outcome) -> RemoveRaftVoterResponse {
     let (error_code, error_message) = split(outcome);
     RemoveRaftVoterResponse {
         throttle_time_ms: 0,
@@ -93,7 +93,11 @@ pub fn remove_response(outcome: Outcome) -> RemoveRaftVoterResponse {
 
 /// Builds the UpdateRaftVoter request by which a voter reports its endpoints and supported
 /// `kraft.version` range to the leader.
-pub fn update_request(config: &QuorumConfig, epoch: i32, voter: &Voter) -> UpdateRaftVoterRequest {
+pub(crate) fn update_request(
+    config: &QuorumConfig,
+    epoch: i32,
+    voter: &Voter,
+) -> UpdateRaftVoterRequest {
     let listeners = voter.endpoints.iter();
     UpdateRaftVoterRequest {
         cluster_id: Some(config.cluster_id.clone()),
@@ -115,7 +119,7 @@ pub fn update_request(config: &QuorumConfig, epoch: i32, voter: &Voter) -> Updat
 }
 
 /// Parses the voter's description of itself from an UpdateRaftVoter request.
-pub fn read_update(request: &UpdateRaftVoterRequest) -> Voter {
+pub(crate) fn read_update(request: &UpdateRaftVoterRequest) -> Voter {
     let listeners = request.listeners.iter();
     let feature = &request.kraft_version_feature;
     Voter {
@@ -129,7 +133,7 @@ pub fn read_update(request: &UpdateRaftVoterRequest) -> Voter {
 }
 
 /// Builds an UpdateRaftVoter response, with the error code and the current leader.
-pub fn update_response(
+pub(crate) fn update_response(
     config: &QuorumConfig,
     error: ErrorCode,
     leader: &LeaderView,
@@ -153,7 +157,10 @@ pub fn update_response(
 }
 
 /// Extracts the error code and the current leader from an UpdateRaftVoter response.
-pub fn read_update_response(config: &QuorumConfig, response: &UpdateRaftVoterResponse) -> Answer {
+pub(crate) fn read_update_response(
+    config: &QuorumConfig,
+    response: &UpdateRaftVoterResponse,
+) -> Answer {
     let current = &response.current_leader;
     let port = if current.host.is_empty() {
         None

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::trace::Traces;
 use bytes::Bytes;
 use ottla_base::ids::{LogDirId, ShardId};
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_base::trace::Traces;
-use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::sim_disk::{PendingSync, SimDisk};
 use ottla_log::{Log, LogConfig, LogStore as _, OpenLog, journal};
+use ottla_record::{BatchBuilder, BatchOptions, Compressors};
 
 use crate::broker::journal::Journal;
 use crate::broker::log_dirs::LogDirs;
@@ -23,12 +23,12 @@ use crate::partition::Partition;
 
 const LOG_DIRS: [&str; 2] = ["first", "second"];
 /// The size of one half of a journal.
-pub const HALF_BYTES: usize = 16 << 10;
+pub(crate) const HALF_BYTES: usize = 16 << 10;
 /// The number of different power losses that a test tries.
 const SEEDS: u64 = 16;
 
 /// A broker with two log directories, which leads one partition and is its only replica in sync.
-pub struct Broker {
+pub(crate) struct Broker {
     pub disk: SimDisk,
     pub shard: Shard<SimDisk>,
     journals: Vec<Journal<SimDisk>>,
@@ -38,13 +38,13 @@ pub struct Broker {
 }
 
 /// A sync that has begun.
-pub struct RunningSync {
+pub(crate) struct RunningSync {
     then: SyncCompletion,
     pending: Vec<PendingSync>,
 }
 
 /// The state that a start finds after a power loss.
-pub struct Recovered {
+pub(crate) struct Recovered {
     pub log_end_offset: i64,
     /// The journals' reasons why records may be missing.
     pub doubts: Vec<String>,
@@ -52,7 +52,7 @@ pub struct Recovered {
 
 impl Broker {
     /// Creates a broker with this `ottla.log.sync`, whose partition has one synced record.
-    pub fn new(ottla_log_sync: &str) -> Self {
+    pub(crate) fn new(ottla_log_sync: &str) -> Self {
         let config = Arc::new(BrokerConfig {
             log_dirs: LOG_DIRS.map(str::to_owned).into(),
             ottla_log_sync: ottla_log_sync.to_owned(),
@@ -95,7 +95,7 @@ impl Broker {
 
     /// Creates a broker whose partition has three committed records: one is synced in its segment,
     /// the next has made the journal create its file, and the last is durable only in that file.
-    pub fn with_journal_entry() -> Self {
+    pub(crate) fn with_journal_entry() -> Self {
         let mut broker = Self::new("journal");
         for _ in 0..2 {
             broker.produce(10);
@@ -108,18 +108,18 @@ impl Broker {
         broker
     }
 
-    pub fn partition(&self) -> &Partition<SimDisk> {
+    pub(crate) fn partition(&self) -> &Partition<SimDisk> {
         &self.shard.partitions[&PARTITION]
     }
 
     /// Returns the offset below which records are acknowledged.
-    pub fn committed(&self) -> i64 {
+    pub(crate) fn committed(&self) -> i64 {
         self.partition().high_watermark()
     }
 
     /// Runs `event` on the shard. Then delivers all messages between the shard and the journals,
     /// and begins the syncs that they ask for.
-    pub fn with<T>(
+    pub(crate) fn with<T>(
         &mut self,
         event: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>) -> T,
     ) -> T {
@@ -154,7 +154,7 @@ impl Broker {
     }
 
     /// Runs `change` on the partition, and begins the sync that is due afterwards.
-    pub fn with_partition<T>(
+    pub(crate) fn with_partition<T>(
         &mut self,
         change: impl FnOnce(&mut Partition<SimDisk>, &mut Cx<'_, SimDisk>) -> T,
     ) -> T {
@@ -166,18 +166,18 @@ impl Broker {
     }
 
     /// Appends one record with a value of `size` bytes. Returns false if it is refused.
-    pub fn produce(&mut self, size: usize) -> bool {
+    pub(crate) fn produce(&mut self, size: usize) -> bool {
         let records = batch(BatchOptions::default(), size);
         self.with_partition(|partition, cx| partition.produce(cx, 9, -1, &records).is_ok())
     }
 
     /// Begins the next leader epoch, in which this broker leads.
-    pub fn lead(&mut self) {
+    pub(crate) fn lead(&mut self) {
         self.begin_epoch(1);
     }
 
     /// Makes the replica a follower, and truncates its log.
-    pub fn truncate_to(&mut self, offset: i64) {
+    pub(crate) fn truncate_to(&mut self, offset: i64) {
         self.begin_epoch(NO_LEADER);
         assert!(self.with_partition(|partition, cx| partition.truncate(cx, offset)));
     }
@@ -195,19 +195,19 @@ impl Broker {
     }
 
     /// Begins to move the replica to the second log directory.
-    pub fn begin_move(&mut self) {
+    pub(crate) fn begin_move(&mut self) {
         self.with(|shard, cx| shard.move_replica(cx, PARTITION, LogDirId(1)))
             .unwrap();
     }
 
     /// Lets a second pass, and takes the move's next step if it waits for no sync.
-    pub fn step_move(&mut self) {
+    pub(crate) fn step_move(&mut self) {
         self.now.monotonic = self.now.monotonic.plus_ms(1_000);
         self.with(|shard, cx| shard.step_due_move(cx));
     }
 
     /// Ends the oldest sync whose waiter is selected. Returns false if there is none.
-    pub fn end_sync_of(&mut self, is_selected: impl Fn(Waiter) -> bool) -> bool {
+    pub(crate) fn end_sync_of(&mut self, is_selected: impl Fn(Waiter) -> bool) -> bool {
         let Some(index) = self
             .syncs
             .iter()
@@ -222,33 +222,33 @@ impl Broker {
     }
 
     /// Ends the oldest sync. Returns false if there is none.
-    pub fn end_sync(&mut self) -> bool {
+    pub(crate) fn end_sync(&mut self) -> bool {
         self.end_sync_of(|_| true)
     }
 
     /// Ends all syncs and those that follow from them. Returns their number.
-    pub fn end_syncs(&mut self) -> usize {
+    pub(crate) fn end_syncs(&mut self) -> usize {
         std::iter::repeat_with(|| self.end_sync())
             .take_while(|has_ended| *has_ended)
             .count()
     }
 
     /// Ends all syncs but those of the journals' maintenance.
-    pub fn end_syncs_but_maintenance(&mut self) {
+    pub(crate) fn end_syncs_but_maintenance(&mut self) {
         while self.end_sync_of(|waiter| !matches!(waiter, Waiter::JournalUpkeep(_))) {}
     }
 
     /// Keeps the running syncs from ending, until they are passed to [`Broker::resume_syncs`].
-    pub fn hold_syncs(&mut self) -> VecDeque<RunningSync> {
+    pub(crate) fn hold_syncs(&mut self) -> VecDeque<RunningSync> {
         std::mem::take(&mut self.syncs)
     }
 
-    pub fn resume_syncs(&mut self, syncs: VecDeque<RunningSync>) {
+    pub(crate) fn resume_syncs(&mut self, syncs: VecDeque<RunningSync>) {
         self.syncs.extend(syncs);
     }
 
     /// Returns the disk as each of several power losses would leave it now.
-    pub fn after_power_losses(&self) -> impl Iterator<Item = SimDisk> {
+    pub(crate) fn after_power_losses(&self) -> impl Iterator<Item = SimDisk> {
         (0..SEEDS).map(|seed| {
             let mut disk = self.disk.untroubled();
             disk.power_loss(&mut Rng::from_seed(seed));
@@ -259,7 +259,7 @@ impl Broker {
     /// Checks that a start after a power loss would find all committed records, and report none as
     /// missing.
     #[track_caller]
-    pub fn assert_committed_records_are_durable(&self) {
+    pub(crate) fn assert_committed_records_are_durable(&self) {
         for disk in self.after_power_losses() {
             let Recovered {
                 log_end_offset,
@@ -276,7 +276,7 @@ impl Broker {
 }
 
 /// Builds a batch of one record with a value of `size` bytes.
-pub fn batch(options: BatchOptions, size: usize) -> Bytes {
+pub(crate) fn batch(options: BatchOptions, size: usize) -> Bytes {
     let mut batch = BatchBuilder::new(options);
     batch.append(0, None, Some(&vec![1; size]), &[]);
     batch.build(&Compressors::default())
@@ -284,7 +284,7 @@ pub fn batch(options: BatchOptions, size: usize) -> Bytes {
 
 /// Replays the journals and recovers the log, as a start does. Of two copies the longer one counts.
 /// Panics if the start would be refused.
-pub fn recover(mut disk: SimDisk) -> Recovered {
+pub(crate) fn recover(mut disk: SimDisk) -> Recovered {
     let mut recovered = Recovered {
         log_end_offset: 0,
         doubts: Vec::new(),

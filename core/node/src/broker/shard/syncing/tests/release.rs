@@ -3,8 +3,8 @@
 use ottla_base::ids::LogDirId;
 use ottla_base::time::Instant;
 use ottla_log::LogStore as _;
-use ottla_log::record::BatchOptions;
 use ottla_protocol::ErrorCode;
+use ottla_record::BatchOptions;
 
 use super::harness::{Broker, batch, recover};
 use crate::broker::shard::fixture::PARTITION;

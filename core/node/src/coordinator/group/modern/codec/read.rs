@@ -15,7 +15,7 @@ use crate::coordinator::group::{GroupRecord, SharePartitions};
 
 /// Decodes a `__consumer_offsets` record about a consumer, share or streams group. Returns `None`
 /// for other record types, including obsolete ones.
-pub fn decode(key: Key, value: Option<Value>) -> Option<GroupRecord> {
+pub(crate) fn decode(key: Key, value: Option<Value>) -> Option<GroupRecord> {
     let (kind, group, change) = match key {
         Key::ConsumerGroupMetadata(key) => (Consumer, key.group_id, Change::Epoch(epoch(value))),
         Key::ShareGroupMetadata(key) => (Share, key.group_id, Change::Epoch(epoch(value))),

@@ -16,7 +16,11 @@ use crate::coordinator::group::modern::{
 /// Encodes a change to a consumer, share or streams group as the key and value of a
 /// `__consumer_offsets` record. The value is `None` for a tombstone. Values are to be written in
 /// schema version 0.
-pub fn encode(group: &Str, kind: GroupKind, change: &Change) -> (GroupKey, Option<GroupValue>) {
+pub(crate) fn encode(
+    group: &Str,
+    kind: GroupKind,
+    change: &Change,
+) -> (GroupKey, Option<GroupValue>) {
     let value = match change {
         Change::Epoch(value) => value.map(|value| epoch(kind, value)),
         Change::Member(_, value) => value.as_deref().map(|value| member(kind, value.clone())),

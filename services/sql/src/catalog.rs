@@ -1,0 +1,184 @@
+//! The catalogue: streams, tables, custom types and persistent queries.
+//!
+//! It changes only by [`Catalog::replay`], so every server that reads the command topic has the
+//! same one. [`Catalog::decide`] turns a statement into such a command.
+
+mod query;
+mod settings;
+mod source;
+mod upstream;
+
+use std::collections::BTreeMap;
+
+pub(crate) use self::query::Explanation;
+pub(crate) use self::query::PLANNER_VERSION;
+pub use self::query::PersistentQuery;
+pub(crate) use self::query::{Purpose, SinkOrder};
+pub use self::settings::Settings;
+pub(crate) use self::settings::{CLOCK_DELAY, TABLE_ROWS};
+pub use self::source::{Column, Source};
+pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
+pub(crate) use self::source::{Role, SourceWindow, TimestampColumn};
+use crate::command::{Change, Command};
+pub use crate::format::Format;
+use crate::syntax::{CustomTypes, Name, Query, SourceKind, Statement, parse};
+use crate::{Error, Result};
+
+/// The streams, tables, custom types and persistent queries that SQL statements have created.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    sources: BTreeMap<String, Source>,
+    types: CustomTypes,
+    queries: BTreeMap<String, PersistentQuery>,
+    /// The topics that a terminated or dropped query has written. A stream's records may be out of
+    /// time order there.
+    former_sinks: BTreeMap<String, SourceKind>,
+    /// The number of the next command, which makes the id of its query unique.
+    next_number: u64,
+}
+
+impl Catalog {
+    /// Returns the stream or table with exactly this name.
+    pub fn source(&self, name: &str) -> Option<&Source> {
+        self.sources.get(name)
+    }
+
+    /// Returns all streams and tables, ordered by name.
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.sources.values()
+    }
+
+    /// Returns the types defined by `CREATE TYPE`, in the form that the parser takes.
+    pub fn types(&self) -> &CustomTypes {
+        &self.types
+    }
+
+    /// Returns the persistent query with exactly this id.
+    pub fn query(&self, id: &str) -> Option<&PersistentQuery> {
+        self.queries.get(id)
+    }
+
+    /// Returns all persistent queries, ordered by id.
+    pub fn queries(&self) -> impl Iterator<Item = &PersistentQuery> {
+        self.queries.values()
+    }
+
+    /// Returns the queries that read a stream or table.
+    pub(crate) fn readers_of<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a PersistentQuery> {
+        let reads =
+            move |query: &PersistentQuery| query.sources.iter().any(|source| source.name == name);
+        self.queries()
+            .filter(move |query| query.purpose != Purpose::Keep && reads(query))
+    }
+
+    /// Returns the persistent queries that write to the stream or table `name`. For a source table,
+    /// that is the query which materialises it in state stores.
+    pub fn writers_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a PersistentQuery> {
+        self.queries().filter(move |query| query.sink.name == name)
+    }
+
+    /// Applies a command of the command topic.
+    ///
+    /// A command was checked when it was decided, so this plans nothing: a query that can no
+    /// longer be built fails alone, in [`PersistentQuery::build`].
+    pub fn replay(&mut self, command: &Command) -> Result<()> {
+        self.next_number = self.next_number.max(command.number.saturating_add(1));
+        match &command.change {
+            Change::Put { source, query } => {
+                self.sources
+                    .extend(source.clone().map(|source| (source.name.clone(), source)));
+                self.queries
+                    .extend(query.clone().map(|query| (query.id.clone(), query)));
+            }
+            Change::Drop { name } => {
+                self.terminate(|query| query.sink.name == *name);
+                if let Some(source) = self.sources.remove(name)
+                    && let Ok(Statement::Drop {
+                        delete_topic: true, ..
+                    }) = parse(&command.statement, &self.types)
+                {
+                    self.former_sinks.remove(&source.topic);
+                }
+            }
+            Change::PutType { name, definition } => {
+                _ = self.types.insert(name.clone(), definition.clone());
+            }
+            Change::DropType { name } => {
+                self.types.remove(name);
+            }
+            Change::Terminate { ids } => self.terminate(|query| ids.contains(&query.id)),
+            Change::SetPaused { ids, is_paused } => {
+                let chosen = self
+                    .queries
+                    .values_mut()
+                    .filter(|query| ids.contains(&query.id));
+                chosen.for_each(|query| query.is_paused = *is_paused);
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the chosen persistent queries, and remembers the topics that they have written.
+    fn terminate(&mut self, is_chosen: impl Fn(&PersistentQuery) -> bool) {
+        for query in self
+            .queries
+            .values()
+            .filter(|query| is_chosen(query) && query.writes_sink())
+        {
+            let kind = self
+                .former_sinks
+                .entry(query.sink.topic.clone())
+                .or_insert(SourceKind::Table);
+            if query.sink.kind == SourceKind::Stream {
+                *kind = SourceKind::Stream;
+            }
+        }
+        self.queries.retain(|_, query| !is_chosen(query));
+    }
+
+    /// Adds a source directly, without a command, such as a topic with inferred columns. Use it on
+    /// a temporary copy of the catalogue, made for planning one query.
+    pub fn declare(&mut self, source: Source) {
+        self.sources.insert(source.name.clone(), source);
+    }
+
+    /// Returns a copy with only the sources and queries whose topics all satisfy `has_topic`.
+    #[must_use]
+    pub fn only(&self, has_topic: impl Fn(&str) -> bool) -> Self {
+        let mut copy = self.clone();
+        copy.sources.retain(|_, source| has_topic(&source.topic));
+        copy.queries.retain(|_, query| {
+            query
+                .sources
+                .iter()
+                .chain([&query.sink])
+                .all(|source| has_topic(&source.topic))
+        });
+        copy
+    }
+
+    /// Returns the sequence number of the next SQL command to be applied to the catalogue.
+    /// Generated query ids include this number.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    /// Looks up a stream or table. If it is unknown, the error points to the name's position in the
+    /// statement.
+    pub(crate) fn find(&self, name: &Name) -> Result<&Source> {
+        let known = self.sources.keys().map(String::as_str);
+        self.source(&name.text)
+            .ok_or_else(|| Error::unknown("stream or table", &name.text, known).at(name.span))
+    }
+
+    /// Looks up the streams and tables of a query, in the order of its relations.
+    pub(crate) fn sources_of(&self, query: &Query) -> Result<Vec<Source>> {
+        query
+            .relations()
+            .map(|relation| self.find(&relation.name).cloned())
+            .collect()
+    }
+}

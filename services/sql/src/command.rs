@@ -1,0 +1,209 @@
+//! [`Command`]: a validated statement, as stored in the command topic.
+//!
+//! [`Catalog::decide`](crate::catalog::Catalog::decide) returns a [`Decision`]. The caller creates
+//! the topics, calls [`Decision::register`], writes the command, replays it, and then deletes any
+//! topics and subjects.
+
+mod create;
+mod decide;
+mod properties;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{PersistentQuery, Settings, Source};
+use crate::format::Registry;
+use crate::format::registered::Registration;
+use crate::{Error, Result, Type};
+
+/// The version of the JSON of a command.
+const VERSION: u32 = 1;
+
+/// A numbered change to the SQL catalogue, with the text of the statement that made it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Command {
+    version: u32,
+    /// The statement as it was given.
+    pub statement: String,
+    /// The command's sequence number, from 0.
+    pub(crate) number: u64,
+    pub(crate) change: Change,
+}
+
+/// The change that a command makes to the catalogue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Change {
+    /// Adds or replaces a source, a query, or both.
+    Put {
+        source: Option<Source>,
+        query: Option<PersistentQuery>,
+    },
+    /// Removes a source, and terminates the query that fills it.
+    Drop {
+        name: String,
+    },
+    PutType {
+        name: String,
+        definition: Type,
+    },
+    DropType {
+        name: String,
+    },
+    Terminate {
+        ids: Vec<String>,
+    },
+    SetPaused {
+        ids: Vec<String>,
+        is_paused: bool,
+    },
+}
+
+/// The settings, user, topic metadata and schema registry against which a statement is validated.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// The server's properties, with those of the session on top.
+    pub settings: &'a Settings,
+    /// The user who issued the statement.
+    pub owner: Option<&'a str>,
+    /// The topic metadata. It must cover
+    /// [`Catalog::topics_of`](crate::catalog::Catalog::topics_of).
+    pub cluster: &'a dyn Cluster,
+    /// The schema registry, which is only read.
+    pub registry: Option<&'a dyn Registry>,
+}
+
+/// A source of Kafka topic metadata, which looks up a topic by name.
+pub trait Cluster {
+    /// Returns a topic's metadata, or `None` if there is no such topic.
+    fn topic(&self, name: &str) -> Option<TopicFacts>;
+}
+
+/// A topic's partition count, replication factor and retention. A query's sink topic inherits them
+/// from the topic of its first source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicFacts {
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of replicas of the first partition.
+    pub replicas: i16,
+    /// `retention.ms`, if it is known.
+    pub retention_ms: Option<i64>,
+}
+
+/// The result of validating a statement: the command to write, its effects on topics and subjects,
+/// and the response to the user.
+#[derive(Clone, Debug)]
+pub struct Decision {
+    /// The command to write, or `None` if nothing changes, as after `IF NOT EXISTS`.
+    pub command: Option<Command>,
+    /// The changes of the cluster and of the registry.
+    pub effects: Vec<Effect>,
+    /// The message to show the user on success.
+    pub message: String,
+    /// The id of the query that starts.
+    pub query_id: Option<String>,
+    /// The command's id in ksqlDB's format: ``stream/`ORDERS`/create``.
+    pub command_id: String,
+    registrations: Vec<Registration>,
+}
+
+/// A change that a SQL command makes outside the catalogue: creating a topic, or deleting a topic
+/// or a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Creates a topic, before the command is written.
+    CreateTopic {
+        /// The name of the topic, which did not exist when the statement was decided.
+        name: String,
+        /// The number of partitions, at least 1.
+        partitions: i32,
+        /// The replication factor, or `None` for the cluster's default.
+        replicas: Option<i16>,
+        /// Whether that factor is the source topic's, since the statement has named none.
+        inherits_replicas: bool,
+        /// The topic's configuration, as keys and values.
+        configs: Vec<(String, String)>,
+    },
+    /// Deletes a topic, after the command is written.
+    DeleteTopic(String),
+    /// Deletes a subject, after the command is written. The subject may not exist.
+    DeleteSubject(String),
+}
+
+impl Command {
+    /// Restricts the command's query, if it has one, so that it decodes only records whose schemas
+    /// are registered under its own topics' subjects. See [`PersistentQuery::is_restricted`].
+    pub fn restrict(&mut self) {
+        if let Change::Put {
+            query: Some(query), ..
+        } = &mut self.change
+        {
+            query.is_restricted = true;
+        }
+    }
+
+    /// Serializes the command as the value of a record in the command topic.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a command has only strings as the keys of its maps")
+    }
+
+    /// Deserializes a command. Fails if it is malformed or of a newer version.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct Head {
+            version: u32,
+        }
+        let malformed = |cause| Error::invalid(format!("The record is no command: {cause}."));
+        match serde_json::from_slice(bytes).map_err(malformed)? {
+            Head { version: VERSION } => serde_json::from_slice(bytes).map_err(malformed),
+            Head { version } => Err(Error::not_built(format_args!(
+                "Version {version} of commands"
+            ))),
+        }
+    }
+}
+
+impl Decision {
+    /// Registers the statement's key and value schemas in the schema registry, and stores their ids
+    /// in the command.
+    pub fn register(&mut self, registry: Option<&dyn Registry>) -> Result<()> {
+        let Some(Command {
+            change: Change::Put { source, query },
+            ..
+        }) = &mut self.command
+        else {
+            return Ok(());
+        };
+
+        for registration in &self.registrations {
+            let id = registration.register(registry)?;
+            for target in source
+                .iter_mut()
+                .chain(query.iter_mut().map(|query| &mut query.sink))
+            {
+                target
+                    .format_mut(registration.is_key)
+                    .written
+                    .iter_mut()
+                    .for_each(|schema| schema.id = Some(id));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Cluster for BTreeMap<String, TopicFacts> {
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        self.get(name).copied()
+    }
+}
+
+impl std::fmt::Debug for Request<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Request")
+            .field("settings", self.settings)
+            .field("owner", &self.owner)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,778 @@
+//! Deciding `CREATE STREAM`, `CREATE TABLE` and `INSERT INTO`.
+
+use super::decide::{StatementValidator, capitalized_kind, format_command_id};
+use super::properties::{COMMON, Properties, WITHOUT_QUERY, prefixed};
+use super::{Change, Decision, Effect, TopicFacts};
+use crate::catalog::{
+    Column, PLANNER_VERSION, PersistentQuery, Purpose, Role, Settings, Source, kind_name,
+};
+use crate::format::registered::{self, Registration};
+use crate::format::{Encoding, Format, RowTime};
+use crate::plan::{Plan, Target, comma_separated};
+use crate::run::{Environment, local_task};
+use crate::syntax::{
+    ColumnDefinition, Constraint, Create, Name, Property, Query, SourceKind, quoted,
+};
+use crate::{Error, Result, Type};
+
+const TOPIC_CHARS_MAX: usize = 249;
+const RESERVED_QUERY_IDS: [&str; 4] = ["CSAS_", "CTAS_", "CST_", "INSERTQUERY_"];
+
+impl StatementValidator<'_> {
+    /// Validates `CREATE STREAM` or `CREATE TABLE`, and returns its command with the topic and
+    /// schemas to create.
+    pub(super) fn create(&self, create: &Create) -> Result<Decision> {
+        let name = &create.name;
+        let with = Properties(&create.properties);
+        let command_id = format_command_id(kind_name(create.kind), name, "create");
+        let old = self.catalog.source(&name.text);
+        if !create.or_replace
+            && let Some(old) = old
+        {
+            let message = format!(
+                "Cannot add {} `{}`: A {} with the same name already exists.",
+                kind_name(create.kind),
+                name.text,
+                kind_name(old.kind)
+            );
+            return if create.if_not_exists {
+                Ok(Decision::without_change(command_id, message))
+            } else {
+                Err(Error::invalid(message).at(name.span))
+            };
+        }
+
+        if create.or_replace && (create.is_source || old.is_some_and(|old| old.is_read_only)) {
+            return Err(Error::invalid(format!(
+                "A source {} cannot be replaced.",
+                kind_name(create.kind)
+            ))
+            .at(name.span));
+        }
+
+        with.check(
+            &[
+                COMMON,
+                if create.query.is_none() {
+                    WITHOUT_QUERY
+                } else {
+                    &[]
+                },
+            ]
+            .concat(),
+        )?;
+
+        let plan = create
+            .query
+            .as_ref()
+            .map(|query| self.plan(query, Target::New))
+            .transpose()?;
+        let mut source = match &plan {
+            Some(plan) => self.derived_sink(create, plan)?,
+            None => self.declared_source(create)?,
+        };
+        source.timestamp = with.timestamp()?;
+        RowTime::new(&source).map_err(|error| with.locate("TIMESTAMP", error))?;
+        source.check()?;
+
+        let topic = self.create_topic_effect(create, &source, plan.as_ref())?;
+        let registrations = self.registrations(&mut source, plan.is_some())?;
+        let mut query = self.query_of(create, &source)?;
+        let partitions = match topic {
+            Some(Effect::CreateTopic { partitions, .. }) => partitions,
+            _ => self.topic_metadata(&source)?.partitions,
+        };
+        query
+            .iter_mut()
+            .try_for_each(|query| query.choose_sink_order(partitions))?;
+        if let Some(old) = old {
+            self.prepare_replacement(old, &source, query.as_mut())
+                .map_err(|error| error.at(name.span))?;
+        }
+
+        let message = match &query {
+            Some(query) if plan.is_some() => format!("Created query with ID {}", query.id),
+            _ => format!("{} created", capitalized_kind(create.kind)),
+        };
+        let query_id = query.as_ref().map(|query| query.id.clone());
+        let decision = self.decision(
+            Change::Put {
+                source: Some(source),
+                query,
+            },
+            command_id,
+            message,
+        );
+        Ok(Decision {
+            effects: topic.into_iter().collect(),
+            query_id,
+            registrations,
+            ..decision
+        })
+    }
+
+    /// Validates an `INSERT INTO … SELECT` statement, and builds the catalogue change that adds its
+    /// persistent query. The target must be a writable stream.
+    pub(super) fn insert_into(
+        &self,
+        target: &Name,
+        properties: &[Property],
+        select: &Query,
+    ) -> Result<Decision> {
+        let mut sink = self.catalog.find(target)?.clone();
+        let name = quoted(&target.text);
+        let with = Properties(properties);
+        let refusal = match &sink {
+            Source {
+                kind: SourceKind::Table,
+                ..
+            } => Some(format!(
+                "INSERT INTO … SELECT fills a stream, and {name} is a table."
+            )),
+            Source {
+                is_read_only: true, ..
+            } => Some(format!("{name} is a source stream, which is read-only.")),
+            _ => sink
+                .headers()
+                .next()
+                .map(|_| format!("{name} has columns of headers, which a query cannot write.")),
+        };
+
+        if let Some(message) = refusal {
+            return Err(Error::invalid(message).at(target.span));
+        }
+        with.check(&["QUERY_ID"])?;
+        let query_id = match with.text("QUERY_ID")? {
+            Some(chosen) => self
+                .checked_query_id(chosen.to_uppercase())
+                .map_err(|cause| with.blame("QUERY_ID", cause))?,
+            None => format!("INSERTQUERY_{}", self.catalog.next_number()),
+        };
+        if self.plan(select, Target::Existing(&sink))?.kind == SourceKind::Table {
+            return Err(Error::invalid(format!(
+                "The query gives a table, and {name} is a stream."
+            ))
+            .at(select.span));
+        }
+
+        let partitions = self.topic_metadata(&sink)?.partitions;
+        let registrations = self.registrations(&mut sink, true)?;
+        let mut query = self.query(
+            query_id.clone(),
+            Purpose::Insert,
+            select.to_string(),
+            self.catalog.sources_of(select)?,
+            sink,
+        )?;
+        query.choose_sink_order(partitions)?;
+
+        let change = Change::Put {
+            source: None,
+            query: Some(query),
+        };
+        let decision = self.decision(
+            change,
+            format_command_id("stream", target, "create"),
+            format!("Created query with ID {query_id}"),
+        );
+        Ok(Decision {
+            query_id: Some(query_id),
+            registrations,
+            ..decision
+        })
+    }
+
+    /// Validates a query id chosen by the user, and returns it. The error is a phrase such as
+    /// "cannot begin with …", for the caller to put into a sentence.
+    fn checked_query_id(&self, id: String) -> Result<String, String> {
+        match RESERVED_QUERY_IDS
+            .iter()
+            .find(|prefix| id.starts_with(*prefix))
+        {
+            Some(prefix) => Err(format!("cannot begin with {prefix}")),
+            None if !id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') => {
+                Err("has only letters, digits and '_'".to_owned())
+            }
+            None if self.catalog.query(&id).is_some() => {
+                Err(format!("{id} is that of another query"))
+            }
+            None => Ok(id),
+        }
+    }
+
+    /// Plans a persistent query, using the current partition counts of its source topics.
+    fn plan(&self, query: &Query, target: Target<'_>) -> Result<Plan> {
+        let sources = self.catalog.sources_of(query)?;
+        let partitions = self.partitions(&sources)?;
+        Plan::new(query, sources, &partitions, target, self.request.settings)
+    }
+
+    /// Returns the partition count of each source's topic.
+    fn partitions(&self, sources: &[Source]) -> Result<Vec<i32>> {
+        sources
+            .iter()
+            .map(|source| Ok(self.topic_metadata(source)?.partitions))
+            .collect()
+    }
+
+    /// Returns the metadata of the source's topic, and fails if that topic does not exist.
+    fn topic_metadata(&self, source: &Source) -> Result<TopicFacts> {
+        let missing = || {
+            Error::invalid(format!(
+                "The topic {} of {} does not exist.",
+                source.topic,
+                quoted(&source.name)
+            ))
+        };
+        self.request
+            .cluster
+            .topic(&source.topic)
+            .ok_or_else(missing)
+    }
+
+    /// Starts the definition of the stream or table in a `CREATE` statement, with its topic and
+    /// formats but no columns yet. For `CREATE … AS SELECT`, `parent` is the input from which it
+    /// inherits format options.
+    fn source_without_columns(
+        &self,
+        create: &Create,
+        [key, value]: [Format; 2],
+        parent: Option<&Source>,
+    ) -> Result<Source> {
+        let with = Properties(&create.properties);
+        let topic = topic_name(create, self.request.settings)?;
+        Ok(Source {
+            key_format: with.encoding(true, key, parent.map(|parent| &parent.key_format))?,
+            value_format: with.encoding(false, value, parent.map(|parent| &parent.value_format))?,
+            is_read_only: create.is_source,
+            is_derived: parent.is_some(),
+            statement: self.text.to_owned(),
+            ..Source::new(
+                &create.name.text,
+                create.kind,
+                &topic,
+                Vec::new(),
+                key,
+                value,
+            )
+        })
+    }
+
+    /// Sets whether the key and the value of the stream or table `source` are each serialised as a
+    /// struct of columns or as a bare value. `one_key` and `one_value` say whether each has only
+    /// one column.
+    fn choose_wrapping(
+        &self,
+        create: &Create,
+        source: &mut Source,
+        [one_key, one_value]: [bool; 2],
+    ) -> Result<()> {
+        source.key_format.is_wrapped =
+            Encoding::for_key(source.key_format.format, one_key).is_wrapped;
+        source.value_format.is_wrapped = Properties(&create.properties).wrapping(
+            source.value_format.format,
+            one_value,
+            self.request.settings,
+        )?;
+        Ok(())
+    }
+
+    /// Builds the stream or table that a `CREATE` statement without `AS SELECT` defines. If the key
+    /// or value has no declared columns, they are inferred from the schema registry where the
+    /// format allows.
+    fn declared_source(&self, create: &Create) -> Result<Source> {
+        let with = Properties(&create.properties);
+        let format = |is_key| {
+            let missing = || {
+                Error::invalid("WITH needs VALUE_FORMAT, such as VALUE_FORMAT='JSON'.")
+                    .at(create.name.span)
+            };
+            with.format(is_key)?
+                .or(self.request.settings.default_format(is_key))
+                .ok_or_else(missing)
+        };
+        let mut source = Source {
+            window: with.window()?,
+            ..self.source_without_columns(create, [format(true)?, format(false)?], None)?
+        };
+        for definition in &create.columns {
+            let column = column(definition, create.kind, &source)
+                .and_then(|column| source.add_column(column));
+            column.map_err(|error| error.at(definition.name.span))?;
+        }
+
+        for is_key in [true, false] {
+            let (encoding, columns) = source.part(is_key);
+            if !columns.is_empty() && encoding.schema_id.is_some() {
+                return Err(with.blame(
+                    &prefixed(is_key, "SCHEMA_ID"),
+                    "gives the columns, so they cannot be declared too",
+                ));
+            } else if columns.is_empty() && encoding.format.is_registered() {
+                self.add_registry_columns(create, &mut source, is_key)?;
+            }
+        }
+
+        let are_single = [source.keys().count() == 1, source.values().count() == 1];
+        self.choose_wrapping(create, &mut source, are_single)?;
+        let has_key = source.keys().next().is_some();
+        let message = match has_key {
+            _ if source.columns.is_empty() => format!(
+                "The statement has no columns, and the format {} has no schema to take them from.",
+                source.value_format.format.name()
+            ),
+            false if source.kind == SourceKind::Table => "A table needs a PRIMARY KEY.".to_owned(),
+            false if source.window.is_some() => "A windowed stream needs a KEY column.".to_owned(),
+            _ => return Ok(source),
+        };
+        Err(Error::invalid(message).at(create.name.span))
+    }
+
+    /// Adds key or value columns to the stream or table being created, taking them from its schema
+    /// in the registry.
+    fn add_registry_columns(
+        &self,
+        create: &Create,
+        source: &mut Source,
+        is_key: bool,
+    ) -> Result<()> {
+        let format = source.part(is_key).0.format;
+        source.format_mut(is_key).is_wrapped = if is_key {
+            Encoding::for_key(format, true).is_wrapped
+        } else {
+            Properties(&create.properties).wrapping(format, true, &Settings::default())?
+        };
+
+        for (name, ty) in registered::columns(source, is_key, self.request.registry)? {
+            source.add_column(Column::new(
+                name,
+                ty,
+                if is_key { Role::Key } else { Role::Value },
+            ))?;
+        }
+
+        source.columns.sort_by_key(|column| match column.role {
+            Role::Headers | Role::Header(_) => 0,
+            Role::Key => 1,
+            Role::Value => 2,
+        });
+        Ok(())
+    }
+
+    /// Builds the sink of a `CREATE … AS`. Its formats default to those of the first source.
+    fn derived_sink(&self, create: &Create, plan: &Plan) -> Result<Source> {
+        let with = Properties(&create.properties);
+        let parent = &plan.inputs[0].source;
+        if plan.kind != create.kind {
+            let message = format!(
+                "The query gives a {0}. Use CREATE {1} … AS.",
+                kind_name(plan.kind),
+                kind_name(plan.kind).to_uppercase()
+            );
+            return Err(Error::invalid(message).at(create.name.span));
+        }
+
+        let keys = plan.columns.len() - plan.values.len();
+        let key = match (
+            with.format(true)?,
+            plan.partition_by.as_deref(),
+            parent.key_format.format,
+        ) {
+            (None | Some(Format::None), Some([]), _) => Format::None,
+            (Some(_), Some([]), _) => {
+                return Err(with.blame("KEY_FORMAT", "is NONE after PARTITION BY NULL"));
+            }
+            (Some(format), ..) => format,
+            (None, _, Format::Kafka)
+                if parent.guess.is_some() && !fits_kafka_format(&plan.columns[..keys]) =>
+            {
+                Format::Json
+            }
+            // KAFKA holds one column, and a join on several has no clause of its own for the key.
+            (None, _, Format::None | Format::Kafka)
+                if keys > 1 && plan.joins.iter().any(|join| join.key_width > 1) =>
+            {
+                Format::Json
+            }
+            (None, _, Format::None) if keys > 0 => self
+                .request
+                .settings
+                .default_format(true)
+                .unwrap_or(Format::Kafka),
+            (None, _, inherited) => inherited,
+        };
+
+        let is_text = parent.guess.is_some() && parent.value_format.format == Format::Kafka;
+        let value = with.format(false)?.unwrap_or(if is_text {
+            Format::Json
+        } else {
+            parent.value_format.format
+        });
+        let mut sink = self.source_without_columns(create, [key, value], Some(parent))?;
+        sink.columns = plan.columns.clone();
+        sink.window = plan.window;
+        self.choose_wrapping(create, &mut sink, [keys == 1, plan.values.len() == 1])?;
+
+        for is_key in [true, false] {
+            if sink.part(is_key).0.schema_id.is_some() {
+                let known = registered::columns(&mut sink, is_key, self.request.registry)?;
+                let own = sink.part(is_key).1;
+                if !known.starts_with(&own) {
+                    let [known, own] = [known, own].map(|all| {
+                        comma_separated(
+                            all.iter()
+                                .map(|(name, ty)| format!("{} {ty}", quoted(name))),
+                        )
+                    });
+                    return Err(with.blame(
+                        &prefixed(is_key, "SCHEMA_ID"),
+                        format_args!("has the columns ({known}), but the query gives ({own})"),
+                    ));
+                }
+            }
+        }
+        Ok(sink)
+    }
+
+    /// Plans the creation of the Kafka topic behind a new stream or table. Returns `None` if the
+    /// topic exists, but fails if its partition or replica count contradicts the `WITH` clause.
+    fn create_topic_effect(
+        &self,
+        create: &Create,
+        source: &Source,
+        plan: Option<&Plan>,
+    ) -> Result<Option<Effect>> {
+        let with = Properties(&create.properties);
+        let name = &source.topic;
+        let partitions = with.number("PARTITIONS", 1)?;
+        let replicas = with.number("REPLICAS", 1)?;
+        let policy = match (source.kind, source.window) {
+            (SourceKind::Stream, _) => "delete",
+            (SourceKind::Table, Some(_)) => "compact,delete",
+            (SourceKind::Table, None) => "compact",
+        };
+        let retention_ms = with.number("RETENTION_MS", -1)?;
+        if retention_ms.is_some() && policy == "compact" {
+            return Err(with.blame(
+                "RETENTION_MS",
+                "needs a stream or a windowed table: a table keeps the row of each key",
+            ));
+        }
+
+        if let Some(facts) = self.request.cluster.topic(name) {
+            return match (
+                partitions.filter(|count| *count != facts.partitions),
+                replicas.filter(|count| *count != facts.replicas),
+            ) {
+                (Some(_), _) => Err(with.blame(
+                    "PARTITIONS",
+                    format_args!(
+                        "differs from the {} that the topic {name} has",
+                        facts.partitions
+                    ),
+                )),
+                (_, Some(_)) => Err(with.blame(
+                    "REPLICAS",
+                    format_args!(
+                        "differs from the {} that the topic {name} has",
+                        facts.replicas
+                    ),
+                )),
+                _ => Ok(None),
+            };
+        }
+
+        let parent = plan
+            .map(|plan| self.topic_metadata(&plan.inputs[0].source))
+            .transpose()?;
+        let missing = || {
+            with.blame(
+                "KAFKA_TOPIC",
+                format_args!("{name} does not exist. To create it, add PARTITIONS to WITH"),
+            )
+        };
+        let of_window = create
+            .query
+            .as_ref()
+            .and_then(|query| query.window?.retention_ms);
+        let retention_ms = if policy != "compact" {
+            retention_ms
+                .max(of_window)
+                .or(parent.and_then(|parent| parent.retention_ms))
+        } else {
+            None
+        };
+
+        let configs = [("cleanup.policy", policy.to_owned())]
+            .into_iter()
+            .chain(retention_ms.map(|ms| ("retention.ms", ms.to_string())));
+        Ok(Some(Effect::CreateTopic {
+            name: name.clone(),
+            partitions: partitions
+                .or(parent.map(|parent| parent.partitions))
+                .ok_or_else(missing)?,
+            replicas: replicas.or(parent.map(|parent| parent.replicas)),
+            inherits_replicas: replicas.is_none(),
+            configs: configs
+                .map(|(key, value)| (key.to_owned(), value))
+                .collect(),
+        }))
+    }
+
+    /// Returns the key and value schemas that a new stream or table needs to have registered in the
+    /// schema registry.
+    fn registrations(&self, source: &mut Source, is_written: bool) -> Result<Vec<Registration>> {
+        let of = |is_key| {
+            registered::prepare(source, is_key, is_written, self.request.registry).transpose()
+        };
+        [true, false].into_iter().filter_map(of).collect()
+    }
+
+    /// Builds the persistent query that a `CREATE` statement needs, if any. The query either runs
+    /// the `AS SELECT` part, or materialises a source table in state stores.
+    fn query_of(&self, create: &Create, source: &Source) -> Result<Option<PersistentQuery>> {
+        let (prefix, purpose, select, sources) = match (&create.query, source.kind) {
+            (Some(query), kind) => {
+                let prefix = if kind == SourceKind::Stream {
+                    "CSAS"
+                } else {
+                    "CTAS"
+                };
+                (
+                    prefix,
+                    Purpose::Create,
+                    query.to_string(),
+                    self.catalog.sources_of(query)?,
+                )
+            }
+            (None, SourceKind::Table) if source.is_read_only && source.window.is_none() => {
+                let others = source
+                    .columns
+                    .iter()
+                    .filter(|column| column.role != Role::Key);
+                let columns = comma_separated(
+                    source
+                        .keys()
+                        .chain(others)
+                        .map(|column| quoted(&column.name)),
+                );
+                (
+                    "CST",
+                    Purpose::Keep,
+                    format!("SELECT {columns} FROM {}", quoted(&source.name)),
+                    vec![source.clone()],
+                )
+            }
+            (None, _) => return Ok(None),
+        };
+
+        let id = format!(
+            "{prefix}_{}_{}",
+            source.name.to_uppercase(),
+            self.catalog.next_number()
+        );
+        self.query(id, purpose, select, sources, source.clone())
+            .map(Some)
+    }
+
+    /// Creates the definition of a persistent query. Validates it by building its topology, as each
+    /// server will do to run it.
+    fn query(
+        &self,
+        id: String,
+        purpose: Purpose,
+        select: String,
+        sources: Vec<Source>,
+        sink: Source,
+    ) -> Result<PersistentQuery> {
+        // The topic of a source table may be yet to be created.
+        let partitions = if purpose == Purpose::Keep {
+            Vec::new()
+        } else {
+            self.partitions(&sources)?
+        };
+        let query = PersistentQuery {
+            id,
+            statement: self.text.to_owned(),
+            sources,
+            sink,
+            settings: self.request.settings.clone(),
+            owner: self.request.owner.map(str::to_owned),
+            is_restricted: false,
+            revision: self.catalog.next_number(),
+            is_paused: false,
+            purpose,
+            select,
+            planner_version: PLANNER_VERSION,
+            partitions,
+            sink_order: None,
+            orders_only_backlog: false,
+            saves_offsets: true,
+        };
+
+        local_task(
+            query.build(&Environment::default())?.topology,
+            &query.settings,
+            true,
+            0,
+        )
+        .map(|_| query)
+    }
+
+    /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the
+    /// queries that read `old`. Then updates `query` to inherit the id and state of the query that
+    /// fills `old`.
+    fn prepare_replacement(
+        &self,
+        old: &Source,
+        new: &Source,
+        query: Option<&mut PersistentQuery>,
+    ) -> Result<()> {
+        let values = |source: &Source| source.part(false).1;
+        let changes = [
+            (old.kind != new.kind, "its kind"),
+            (old.topic != new.topic, "its topic"),
+            (
+                !old.keys().eq(new.keys()) || old.window != new.window,
+                "its key",
+            ),
+            (
+                !values(new).starts_with(&values(old)),
+                "its columns, except by new ones at the end",
+            ),
+            (
+                !old.key_format.is_compatible_with(&new.key_format)
+                    || !old.value_format.is_compatible_with(&new.value_format),
+                "its formats",
+            ),
+            (old.timestamp != new.timestamp, "its TIMESTAMP"),
+        ];
+
+        let running = self
+            .catalog
+            .writers_of(&old.name)
+            .find(|query| query.purpose == Purpose::Create);
+        let topics = |query: &PersistentQuery| {
+            query
+                .sources
+                .iter()
+                .map(|source| source.topic.clone())
+                .collect::<Vec<_>>()
+        };
+        let change = match (
+            changes.iter().find(|(is_changed, _)| *is_changed),
+            running,
+            query,
+        ) {
+            (Some((_, change)), ..) => change,
+            (None, None, _) => return Ok(()),
+            (None, Some(_), None) => "that a query fills it",
+            (None, Some(running), Some(query)) if topics(running) != topics(query) => {
+                "the sources of its query"
+            }
+            (None, Some(running), Some(query)) => {
+                query.id = running.id.clone();
+                query.is_paused = running.is_paused;
+                query.planner_version = running.planner_version;
+                query.partitions = running.partitions.clone();
+                query.sink_order = running.sink_order;
+                query.saves_offsets = running.saves_offsets;
+                if running.plan()?.state == query.plan()?.state {
+                    return Ok(());
+                }
+                "the joins, groups, windows or aggregates of its query"
+            }
+        };
+        Err(Error::invalid(format!(
+            "CREATE OR REPLACE of {} cannot change {change}. Drop it, or choose another name.",
+            quoted(&old.name)
+        )))
+    }
+}
+
+/// Tells whether the key format `KAFKA` can encode these key columns: at most one, of a supported
+/// primitive type. This decides whether a query's output can inherit that format from an input
+/// topic that has no declared stream or table.
+fn fits_kafka_format(keys: &[Column]) -> bool {
+    keys.len() <= 1
+        && keys.iter().all(|column| {
+            matches!(
+                column.ty,
+                Type::Integer | Type::BigInt | Type::Double | Type::String | Type::Bytes
+            )
+        })
+}
+
+/// Returns the Kafka topic of a `CREATE STREAM` or `CREATE TABLE`, from its `KAFKA_TOPIC` property.
+/// With `AS SELECT`, the default is the stream's or table's name after a configured prefix. Fails
+/// if the topic name is missing or invalid.
+pub(super) fn topic_name(create: &Create, settings: &Settings) -> Result<String> {
+    let with = Properties(&create.properties);
+    let name = match (with.text("KAFKA_TOPIC")?, &create.query) {
+        (Some(name), _) => name,
+        (None, Some(_)) => format!(
+            "{}{}",
+            settings
+                .get("ksql.output.topic.name.prefix")
+                .unwrap_or_default(),
+            create.name.text
+        ),
+        (None, None) => return Err(Error::invalid("WITH needs KAFKA_TOPIC.").at(create.name.span)),
+    };
+    let is_plain = name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
+    if is_plain && name.len() <= TOPIC_CHARS_MAX && !matches!(&*name, "." | "..") {
+        return Ok(name);
+    }
+
+    let message = format!(
+        "No topic can be called {name}. Give KAFKA_TOPIC a name of ASCII letters, digits, '.', '_' and '-'."
+    );
+    Err(with
+        .locate("KAFKA_TOPIC", Error::invalid(message))
+        .at(create.name.span))
+}
+
+/// Converts a column definition to a column, checking its key or header constraint.
+fn column(
+    ColumnDefinition {
+        name,
+        ty,
+        constraint,
+    }: &ColumnDefinition,
+    kind: SourceKind,
+    source: &Source,
+) -> Result<Column> {
+    let entry = Type::Struct(vec![
+        ("KEY".to_owned(), Type::String),
+        ("VALUE".to_owned(), Type::Bytes),
+    ]);
+    let role = match (constraint, kind) {
+        (None, _) => Role::Value,
+        (Some(Constraint::Key), SourceKind::Stream)
+        | (Some(Constraint::PrimaryKey), SourceKind::Table) => Role::Key,
+        (Some(Constraint::Key), _) => {
+            return Err(Error::invalid("The key of a table is its PRIMARY KEY."));
+        }
+        (Some(Constraint::PrimaryKey), _) => {
+            return Err(Error::invalid("A stream has a KEY, and no PRIMARY KEY."));
+        }
+        (Some(Constraint::Headers), _) => Role::Headers,
+        (Some(Constraint::Header(name)), _) => Role::Header(name.clone()),
+    };
+
+    let overlaps =
+        |other: &Column| other.role == role || other.role == Role::Headers || role == Role::Headers;
+    let message = match &role {
+        Role::Headers if *ty != Type::array(entry.clone()) => {
+            format!("HEADERS have the type {}.", Type::array(entry))
+        }
+        Role::Header(_) if *ty != Type::Bytes => "A HEADER has the type BYTES.".to_owned(),
+        Role::Headers | Role::Header(_) if source.headers().any(overlaps) => {
+            "Another column has this header already.".to_owned()
+        }
+        _ => return Ok(Column::new(&name.text, ty.clone(), role)),
+    };
+    Err(Error::invalid(message))
+}
