@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       # Debian, because Ubuntu has Chromium only as a snap.
-      image: rust:1.95-trixie
+      image: rust:1.100-trixie
       # Tests wait for killed processes to be gone, so something has to reap them.
       options: --init
     timeout-minutes: 90

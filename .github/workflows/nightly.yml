@@ -28,7 +28,7 @@ jobs:
     needs: list
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-trixie
+      image: rust:1.100-trixie
       # Some phases mount file systems and make network namespaces.
       options: --init --privileged
     timeout-minutes: 90

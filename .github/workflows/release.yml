@@ -11,7 +11,7 @@ permissions:
 jobs:
   archive:
     runs-on: ubuntu-latest
-    container: rust:1.95-trixie
+    container: rust:1.100-trixie
     timeout-minutes: 180
     strategy:
       matrix:

@@ -104,6 +104,7 @@ fn librdkafka() -> PathBuf {
     let program = crate::load_program("librdkafka");
     let line = [
         "cc",
+        "-std=gnu23",
         "-O2",
         "-Wall",
         "-Werror",

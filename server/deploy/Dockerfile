@@ -1,6 +1,6 @@
 # Ottla with Kafka's scripts in /opt/kafka. From the top of the repository:
 #   docker build -f server/deploy/Dockerfile -t ottla/kafka .
-FROM rust:1.95-trixie AS build
+FROM rust:1.100-trixie AS build
 # `--build-arg DIST_OPTIONS=--pgo` optimises the broker by a profile.
 ARG DIST_OPTIONS=
 # The playground links to this address, if there is one.

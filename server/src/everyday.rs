@@ -110,7 +110,7 @@ fn run<T: Parser>(
 
 /// Prints lines on standard output, without their control characters.
 fn say(text: &str) {
-    print_success(&(escape_lines(text) + "\n"));
+    _ = print_success(&(escape_lines(text) + "\n"));
 }
 
 fn message(error: impl ToString) -> String {

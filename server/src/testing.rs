@@ -89,7 +89,7 @@ async fn supervise(options: &Options) -> Result<ExitCode, String> {
         if !options.command.is_empty() {
             return command::run(&options.command, &addresses, &workspace, &mut stops).await;
         }
-        print_success(&format!("{addresses}\n"));
+        _ = print_success(&format!("{addresses}\n"));
         stops.next().await;
         Ok(ExitCode::SUCCESS)
     };

@@ -58,18 +58,13 @@ pub fn murmur2(key: &[u8]) -> i32 {
     const M: u32 = 0x5bd1_e995;
     const R: u32 = 24;
     let mut hash = SEED ^ u32::try_from(key.len()).unwrap_or(u32::MAX);
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let mut k = word
-            .iter()
-            .rev()
-            .fold(0_u32, |k, byte| (k << 8) | u32::from(*byte))
-            .wrapping_mul(M);
+    let (words, rest) = key.as_chunks::<4>();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> R;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
 
-    let rest = words.remainder();
     if !rest.is_empty() {
         hash ^= rest
             .iter()

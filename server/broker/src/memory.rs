@@ -113,7 +113,7 @@ impl Memory {
             let worked = self.worked.notified();
             if self
                 .in_work
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, admit)
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, admit)
                 .is_ok()
             {
                 break;

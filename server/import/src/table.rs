@@ -12,7 +12,7 @@ use crate::quotes::QuoteValidator;
 use crate::{Result, pluralize, quoted};
 
 /// The first of equally good separators wins.
-const SEPARATORS: [u8; 4] = [b',', b'\t', b';', b'|'];
+const SEPARATORS: [u8; 4] = *b",\t;|";
 /// The rows by which the separator and the header are found.
 const SAMPLE_ROWS: usize = 200;
 

@@ -601,7 +601,7 @@ fn records_that_are_back_after_a_crash_have_their_epochs() {
             recovery_point: last,
             ..options(small())
         };
-        let (mut log, _) = Log::open(&mut store, now(0), before.clone()).unwrap();
+        let (mut log, _) = Log::open(&mut store, now(0), before).unwrap();
 
         for end in [last, 18, 13, 12, 7] {
             log.truncate_to(&mut store, now(0), end).unwrap();

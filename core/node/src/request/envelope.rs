@@ -150,10 +150,8 @@ fn format_address(bytes: &[u8]) -> Option<Str> {
             text.push_str(&parts.join("."));
         }
         16 => {
-            for (index, pair) in bytes.chunks_exact(2).enumerate() {
-                let number = pair
-                    .iter()
-                    .fold(0_u16, |number, byte| number << 8 | u16::from(*byte));
+            for (index, pair) in bytes.as_chunks::<2>().0.iter().enumerate() {
+                let number = u16::from_be_bytes(*pair);
                 let colon = if index == 0 { "" } else { ":" };
                 write!(text, "{colon}{number:x}").ok()?;
             }

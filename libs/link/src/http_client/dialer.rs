@@ -74,12 +74,15 @@ impl Proxies {
     /// Creates proxy settings that send HTTP requests through the proxy at `url`. `excluded` lists
     /// the hosts to reach directly, as in `NO_PROXY`. Returns `None` for an invalid URL.
     pub fn named(url: &str, excluded: &str) -> Option<Self> {
-        // The matcher ignores a URL that it cannot parse, and requests would bypass the proxy.
-        Matcher::builder()
+        // To the matcher an empty URL means no proxy, and requests would bypass it.
+        if url.is_empty() {
+            return None;
+        }
+        let matcher = Matcher::builder()
             .all(url)
-            .build()
-            .intercept(&Uri::from_static("http://localhost"))?;
-        let matcher = Matcher::builder().all(url).no(excluded).build();
+            .no(excluded)
+            .build_strict()
+            .ok()?;
         Some(Self {
             matcher: Some(Arc::new(matcher)),
             includes_local: true,

@@ -106,7 +106,8 @@ fn local_and_excluded_hosts_have_no_proxy() {
     let matcher = Matcher::builder()
         .all("proxy.invalid:3128")
         .no(".own.invalid")
-        .build();
+        .build_strict()
+        .unwrap();
     let proxies = Proxies {
         matcher: Some(Arc::new(matcher)),
         includes_local: false,

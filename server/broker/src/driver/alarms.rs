@@ -206,7 +206,7 @@ impl<S: Durable> Driver<S> {
         {
             if self
                 .busy
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |busy| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |busy| {
                     (busy < self.cores).then_some(busy + 1)
                 })
                 .is_err()

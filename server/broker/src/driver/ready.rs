@@ -31,7 +31,7 @@ pub(super) struct ReadyQueue<S: Durable> {
     /// The first client stands apart from the others, since most queues never have a second.
     first_client: Option<Arc<Client<S>>>,
     clients: VecDeque<Arc<Client<S>>>,
-    pub(super) storage: SmallVec<[MachineId; 4]>,
+    pub(super) storage: SmallVec<MachineId, 4>,
     /// The only machines for whose disk this thread may wait.
     pub(super) group: Option<DiskGroup>,
     /// Responses to Produce that the present turn of a client has not flushed yet.

@@ -79,23 +79,23 @@ pub(crate) fn key(has_tls: bool) -> &'static str {
 
 /// Reads a four letter word such as `ruok`. Returns `None`, and consumes nothing, if the first four
 /// bytes are a frame's length. Fails if they do not arrive in time.
-pub async fn word(stream: &mut TcpStream) -> Result<Option<Bytes>, ()> {
+pub async fn word(stream: &mut TcpStream) -> std::io::Result<Option<Bytes>> {
     let mut letters = [0; 4];
     let first_bytes = async {
         loop {
-            match stream.peek(&mut letters).await {
-                Ok(0) | Err(_) => return Err(()),
-                Ok(4) => return Ok(letters),
-                Ok(_) => sleep(FIRST_BYTES_CHECK).await,
+            match stream.peek(&mut letters).await? {
+                0 => return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof)),
+                4 => return Ok(letters),
+                _ => sleep(FIRST_BYTES_CHECK).await,
             }
         }
     };
-    let letters = timeout(FIRST_BYTES, first_bytes).await.map_err(|_| ())??;
+    let letters = timeout(FIRST_BYTES, first_bytes).await??;
     if !letters.iter().all(u8::is_ascii_lowercase) {
         return Ok(None);
     }
 
     let mut taken = [0; 4];
-    stream.read_exact(&mut taken).await.map_err(|_| ())?;
+    stream.read_exact(&mut taken).await?;
     Ok(Some(Bytes::copy_from_slice(&taken)))
 }

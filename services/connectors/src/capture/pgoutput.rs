@@ -158,8 +158,7 @@ pub(super) fn encode_status_update(
         confirmed,
         (now_micros - EPOCH_MICROS).cast_unsigned(),
     ];
-    [b'r']
-        .into_iter()
+    std::iter::once(b'r')
         .chain(numbers.into_iter().flat_map(u64::to_be_bytes))
         .chain([wants_reply.into()])
         .collect()

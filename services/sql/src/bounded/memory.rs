@@ -46,7 +46,7 @@ impl MemoryPool {
         let message = "The server's queries together need more memory than ottla.sql.memory.bytes: try again later.";
         let taken = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
                 free.checked_sub(bytes)
             });
         taken
