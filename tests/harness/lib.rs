@@ -44,7 +44,13 @@ pub fn root() -> PathBuf {
 pub fn programs() -> &'static Path {
     static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
         let test = env::current_exe().expect("a program has a path");
-        let folder = test.ancestors().nth(2).expect("a test is in `deps`");
+        // A test is in `build/PACKAGE/HASH/out`, and an example in `examples`.
+        let folder = test
+            .ancestors()
+            .find(|folder| folder.ends_with("build") || folder.ends_with("examples"))
+            .and_then(Path::parent)
+            .or(test.parent())
+            .expect("a program is in a folder");
         in_target_directory(folder).unwrap_or_else(|| folder.to_owned())
     });
     &FOLDER
