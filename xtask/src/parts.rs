@@ -131,7 +131,7 @@ pub const GATE: &[Phase] = &[
     in_python(
         "values",
         120,
-        "a value is the same in SQL and in the lake",
+        "a value is the same in SQL and in the lake, and in a running query",
         OF_COPIES,
         operations::values,
     ),

@@ -5,7 +5,6 @@
 //! sequences keep the order and keep retries from being appended twice. Any other has one.
 
 mod accumulator;
-mod fencing;
 mod queue;
 mod refusals;
 mod responses;
@@ -28,7 +27,6 @@ use ottla_record::{BatchBuilder, Compression, Compressors};
 
 pub use self::accumulator::HeldBatch;
 use self::accumulator::{TopicState, UnassignedRecords};
-use self::fencing::Fences;
 use self::queue::{Batch, PartitionQueue};
 use self::transactions::Transactions;
 pub use self::transactions::{
@@ -292,8 +290,6 @@ pub struct Producer {
     /// Leaders whose links are being opened.
     connecting: SmallSet<i32>,
     identity: ProducerIdState,
-    is_id_refused: bool,
-    fences: Fences,
     next_record: u64,
     /// The memory of the records in batches.
     batched_bytes: usize,
@@ -357,8 +353,6 @@ impl Producer {
             requests_by_leader: SmallMap::new(),
             connecting: SmallSet::new(),
             identity,
-            is_id_refused: false,
-            fences: Fences::default(),
             next_record: 0,
             batched_bytes: 0,
             spare_builders: VecDeque::new(),
@@ -483,11 +477,6 @@ impl Producer {
     /// Returns the producer id, once a broker has assigned one.
     pub fn producer_id(&self) -> Option<i64> {
         self.identity.known().map(|(producer_id, _)| producer_id)
-    }
-
-    /// Tells whether the producer has no id because a broker has refused it one, as without an ACL.
-    pub fn is_id_refused(&self) -> bool {
-        self.is_id_refused
     }
 
     /// Takes the records' outcomes since the last call.
@@ -724,17 +713,13 @@ impl Producer {
     fn handle_producer_id_response(&mut self, now: Instant, reply: &Reply) {
         let backoff = now.plus_ms(self.config.session.retry_backoff_ms);
         self.identity = match reply.decode::<InitProducerIdResponse>() {
-            Ok(answer) if answer.error_code == 0 => {
-                self.is_id_refused = false;
-                ProducerIdState::Known {
-                    producer_id: answer.producer_id,
-                    epoch: answer.producer_epoch,
-                }
-            }
+            Ok(answer) if answer.error_code == 0 => ProducerIdState::Known {
+                producer_id: answer.producer_id,
+                epoch: answer.producer_epoch,
+            },
             // A broker from before idempotence.
             Err(Failure::UnsupportedVersion { .. }) => ProducerIdState::Nobody,
             Ok(answer) if !ErrorCode::of(answer.error_code).is_retriable() => {
-                self.is_id_refused = true;
                 self.fail_unsent(ErrorCode::of(answer.error_code));
                 ProducerIdState::Unknown {
                     not_before: backoff,

@@ -17,6 +17,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// `retention.ms`; −1 keeps for ever.
     pub retention_ms: i64,
+    /// `ottla.retention.from.write`: `retention.ms` counts from a segment's last append.
+    pub retains_from_write: bool,
     /// `retention.bytes`; −1 is without a limit.
     pub retention_bytes: i64,
     /// `cleanup.policy` contains `delete`.
@@ -54,6 +56,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4_096,
             retention_ms: 604_800_000,
+            retains_from_write: false,
             retention_bytes: -1,
             delete: true,
             compact: false,

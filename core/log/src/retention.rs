@@ -62,7 +62,12 @@ impl<S: LogStore> Log<S> {
             let retention_ms = self.config.retention_ms;
             let by_time = self.count_deletable(|segment, _, _| {
                 let is_only_a_gap = segment.size == 0 && segment.is_gap_accepted;
-                is_only_a_gap || now.wall.saturating_sub(segment.largest_timestamp()) > retention_ms
+                let since = if self.config.retains_from_write {
+                    segment.last_modified_ms()
+                } else {
+                    segment.largest_timestamp()
+                };
+                is_only_a_gap || now.wall.saturating_sub(since) > retention_ms
             });
             deleted = deleted.saturating_add(self.delete_first(store, now, by_time)?);
         }

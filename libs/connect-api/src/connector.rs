@@ -91,6 +91,12 @@ pub trait Connector: Send + Sync {
         false
     }
 
+    /// Tells whether a worker runs this source exactly once without being set to.
+    #[doc(hidden)]
+    fn is_exactly_once_by_default(&self, _config: &Properties) -> bool {
+        false
+    }
+
     /// Tells whether this source connector chooses where its transactions end, by setting
     /// [`SourceRecord::boundary`]. `transaction.boundary=connector` requires that.
     fn defines_transactions(&self, _config: &Config) -> bool {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_base::backoff::Backoff;
 use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
@@ -54,7 +53,6 @@ pub struct Connections {
     runtime: Handle,
     shared: Arc<Shared>,
     open: HashMap<LinkId, (mpsc::UnboundedSender<QueuedFrame>, AbortHandle)>,
-    delivery_timeout_ms: Option<u32>,
 }
 
 /// The state shared by the async tasks that drive outgoing connections, such as the dialler and
@@ -97,16 +95,7 @@ impl Connections {
             runtime,
             shared: Arc::new(shared),
             open: HashMap::new(),
-            delivery_timeout_ms: None,
         }
-    }
-
-    /// Has the kernel drop a connection whose data it cannot deliver within `ms`, even after the
-    /// process has ended. Otherwise it retransmits for minutes. Only Linux supports this.
-    #[must_use]
-    pub fn with_delivery_timeout(mut self, ms: u32) -> Self {
-        self.delivery_timeout_ms = Some(ms);
-        self
     }
 
     /// Opens a link, queues a frame or closes a link, without waiting. Closing a link drops its
@@ -115,8 +104,7 @@ impl Connections {
         match effect {
             LinkEffect::Open { link, target } => {
                 let (frames, queue) = mpsc::unbounded_channel();
-                let run =
-                    Arc::clone(&self.shared).run(link, target, queue, self.delivery_timeout_ms);
+                let run = Arc::clone(&self.shared).run(link, target, queue);
                 let task = self.runtime.spawn(run);
                 self.open.insert(link, (frames, task.abort_handle()));
             }
@@ -171,7 +159,6 @@ impl Shared {
         link: LinkId,
         target: Target,
         queue: mpsc::UnboundedReceiver<QueuedFrame>,
-        delivery_timeout_ms: Option<u32>,
     ) {
         let mut attempt = Attempt::begin(&target);
         let not_before = self
@@ -182,9 +169,7 @@ impl Shared {
             sleep_until(not_before).await;
         }
 
-        let Err(error) = self
-            .serve(link, &target, queue, delivery_timeout_ms, &mut attempt)
-            .await;
+        let Err(error) = self.serve(link, &target, queue, &mut attempt).await;
         attempt.fail(error.to_string());
         self.count_failure(target);
         (self.tell)(
@@ -199,14 +184,10 @@ impl Shared {
         link: LinkId,
         target: &Target,
         queue: mpsc::UnboundedReceiver<QueuedFrame>,
-        delivery_timeout_ms: Option<u32>,
         attempt: &mut Attempt,
     ) -> io::Result<Infallible> {
         let stream = link::connect(target).await?;
         attempt.connected();
-        if let Some(ms) = delivery_timeout_ms {
-            set_delivery_timeout(&stream, ms);
-        }
 
         let (sender, receiver) = self.dialer.secure(stream, target).await?;
         (self.tell)(LinkEvent::Opened(link), None);
@@ -308,58 +289,5 @@ impl std::fmt::Debug for Shared {
         f.debug_struct("Shared")
             .field("unwritten_bytes", &self.unwritten_bytes)
             .finish_non_exhaustive()
-    }
-}
-
-/// Sets `TCP_USER_TIMEOUT`. A sandbox that lacks the option still gets its connection.
-#[cfg(target_os = "linux")]
-fn set_delivery_timeout(stream: &TcpStream, ms: u32) {
-    if let Err(error) = rustix::net::sockopt::set_tcp_user_timeout(stream, ms) {
-        tracing::warn!("TCP_USER_TIMEOUT cannot be set, so a request may arrive late: {error}");
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn set_delivery_timeout(_: &TcpStream, _: u32) {}
-
-#[cfg(test)]
-#[cfg(target_os = "linux")]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_kernel_drops_a_request_that_it_cannot_deliver() {
-        let unread = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let target = Target {
-            host: "127.0.0.1".into(),
-            port: unread.local_addr().unwrap().port(),
-        };
-        let (sender, mut events) = mpsc::unbounded_channel();
-        let tell = move |event, _| _ = sender.send(event);
-        let mut connections = Connections::new(
-            Handle::current(),
-            Dialer::default(),
-            Timing::default(),
-            tell,
-        )
-        .with_delivery_timeout(100);
-
-        let link = LinkId(1);
-        connections.perform(LinkEffect::Open { link, target });
-        connections.perform(LinkEffect::Send {
-            link,
-            frame: vec![0; 64 << 20].into(),
-        });
-        assert!(matches!(events.recv().await, Some(LinkEvent::Opened(_))));
-
-        let Some(LinkEvent::Closed(_, reason)) = events.recv().await else {
-            panic!("the link is still open")
-        };
-
-        // The write timeout would give no error of the operating system.
-        assert!(
-            reason.contains("os error") || reason.contains("closed"),
-            "{reason}"
-        );
     }
 }

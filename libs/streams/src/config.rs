@@ -18,10 +18,9 @@ const TABLE_ROWS: &str = "ottla.join.table.rows";
 const FETCH_BYTES: i64 = 128 << 10;
 /// The default fetch size for restoration, which would mostly wait if fetches were small.
 const RESTORE_FETCH_BYTES: i64 = 512 << 10;
-/// The longest commit interval, and the default transaction timeout, of an application that has not
-/// asked for transactions. Its processors may be too slow for the usual timeout.
-const IMPLIED_INTERVAL_MS_MAX: i64 = 2_000;
-const IMPLIED_TIMEOUT_MS: i64 = 60_000;
+/// The bounds of the default transaction timeout, if no guarantee is named. The processors and the
+/// commit interval may then be too slow for Java's 10 s. Brokers allow 15 minutes by default.
+const TRANSACTION_TIMEOUT_MS: RangeInclusive<i64> = 60_000..=900_000;
 
 /// The keys of Java's Streams that are not supported, each with its only accepted value and advice.
 pub(crate) const UNSUPPORTED: [(&str, &str, &str); 5] = [
@@ -92,6 +91,8 @@ pub(crate) struct Settings {
     pub application_id: Str,
     pub is_exactly_once: bool,
     pub commit_interval_ms: i64,
+    /// Whether a thread that has no input left commits at once.
+    pub commits_when_caught_up: bool,
     pub transaction_timeout_ms: i32,
     pub rebalance_timeout_ms: i32,
     pub purge_interval_ms: i64,
@@ -125,26 +126,6 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Parses the settings, but forces exactly-once processing on. This is for a topology that
-    /// needs transactions although the application is configured as at-least-once. The commit
-    /// interval is capped, since a long interval would time out transactions and delay all results.
-    pub(crate) fn with_transactions(keys: &Keys) -> Result<Self, String> {
-        let of_producer = keys.within("producer");
-        let timeout_ms = number(
-            &of_producer,
-            "transaction.timeout.ms",
-            IMPLIED_TIMEOUT_MS,
-            1..=INT_MAX,
-        )?;
-        let interval_ms = keys.number("commit.interval.ms", 100)?;
-        let mut settings = Self::read(keys)?;
-        settings.is_exactly_once = true;
-        settings.consumer.read_committed = true;
-        settings.transaction_timeout_ms = timeout_ms as i32;
-        settings.commit_interval_ms = interval_ms.min(IMPLIED_INTERVAL_MS_MAX).min(timeout_ms / 2);
-        Ok(settings)
-    }
-
     /// Parses and validates a Streams application's configuration properties. The error is a
     /// message for the user.
     pub(crate) fn read(keys: &Keys) -> Result<Self, String> {
@@ -161,17 +142,33 @@ impl Settings {
         let id = id.ok_or_else(|| keys.blame("application.id", LEGAL_NAME))?;
         let of_consumer = &keys.within("consumer");
         let of_producer = &keys.within("producer");
-        let guarantees = [("at_least_once", false), ("exactly_once_v2", true)];
+        let guarantees = [("exactly_once_v2", true), ("at_least_once", false)];
         let is_exactly_once = choice(keys, "processing.guarantee", &guarantees)?;
-        let commit_interval_ms = number(
+        let mut commit_interval_ms = number(
             keys,
             "commit.interval.ms",
             if is_exactly_once { 100 } else { 30_000 },
             0..=i64::MAX,
         )?;
 
-        let transaction_timeout_ms =
-            number(of_producer, "transaction.timeout.ms", 10_000, 1..=INT_MAX)?;
+        let is_named = keys.get("processing.guarantee").is_some();
+        let (least_ms, most_ms) = TRANSACTION_TIMEOUT_MS.into_inner();
+        let default_ms = if is_named {
+            10_000
+        } else {
+            commit_interval_ms
+                .saturating_mul(2)
+                .clamp(least_ms, most_ms)
+        };
+        let transaction_timeout_ms = number(
+            of_producer,
+            "transaction.timeout.ms",
+            default_ms,
+            1..=INT_MAX,
+        )?;
+        if !is_named {
+            commit_interval_ms = commit_interval_ms.min(transaction_timeout_ms / 2);
+        }
         if is_exactly_once && transaction_timeout_ms <= commit_interval_ms {
             return Err(keys.blame(
                 "commit.interval.ms",
@@ -212,6 +209,7 @@ impl Settings {
             application_id: id.into(),
             is_exactly_once,
             commit_interval_ms,
+            commits_when_caught_up: is_exactly_once && keys.get("commit.interval.ms").is_none(),
             transaction_timeout_ms: transaction_timeout_ms as i32,
             rebalance_timeout_ms: number(of_consumer, "max.poll.interval.ms", 300_000, 1..=INT_MAX)?
                 as i32,

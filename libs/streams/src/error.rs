@@ -103,6 +103,17 @@ impl Error {
         }
     }
 
+    /// Creates the error for a record whose partner was already emitted as unmatched.
+    pub(crate) fn late_match(timestamp: i64) -> Self {
+        Self {
+            detail: Some(Detail::Late),
+            ..Self::processing(format!(
+                "the record is late: its timestamp {timestamp} matches a row that was reported as \
+                 unmatched, so it gives a further row"
+            ))
+        }
+    }
+
     /// Tells whether the error reports a late record: one that arrived after its window had closed,
     /// or after the table that it joins had changed. Error handlers do not apply to such errors.
     pub fn is_late(&self) -> bool {

@@ -4,7 +4,6 @@
 //! about 0.3 CPU-seconds. Every fourth seed runs at least once.
 
 mod application;
-mod fencing;
 mod process;
 mod retractions;
 mod warm_up;

@@ -39,6 +39,7 @@ const PRODUCER_DEFAULTS: &[(&str, &str)] = &[
 /// reassigned together with the task.
 const CONSUMER_DEFAULTS: &[(&str, &str)] = &[
     ("auto.offset.reset", "earliest"),
+    ("isolation.level", "read_committed"),
     ("session.timeout.ms", "10000"),
     ("heartbeat.interval.ms", "500"),
     ("fetch.max.bytes", "8388608"),
@@ -254,7 +255,7 @@ impl ClientSettings {
         client_id: &str,
         transactional_id: Option<&str>,
     ) -> Result<Client<Producer>, String> {
-        self.source_producer(io, owner, client_id, transactional_id, None)
+        self.source_producer(io, owner, client_id, transactional_id, None, false)
     }
 
     /// Creates a producer that partitions the records of `offsets_topic` by key, whichever
@@ -266,6 +267,7 @@ impl ClientSettings {
         client_id: &str,
         transactional_id: Option<&str>,
         offsets_topic: Option<Str>,
+        skips_records: bool,
     ) -> Result<Client<Producer>, String> {
         let (config, mut options) = self.producer_config(client_id)?;
         if let Some(topic) = offsets_topic
@@ -280,8 +282,8 @@ impl ClientSettings {
             }));
         }
 
-        // A refused record aborts its transaction and fails the task, which loses nothing.
-        options.isolates_refused_records = transactional_id.is_none();
+        // Unless it is to be skipped, a refused record aborts its transaction and fails the task.
+        options.isolates_refused_records = transactional_id.is_none() || skips_records;
         let mut producer = match transactional_id.map(Str::from) {
             None => Producer::new(config, io.rng.fork()),
             Some(transactional_id) => {

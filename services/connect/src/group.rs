@@ -22,11 +22,14 @@ use self::protocol::{Assignment, Member, PROTOCOL_TYPE};
 use crate::clients::{ClientSettings, broker_error, setting_error};
 use crate::io::{Client, Id, Io};
 use crate::job::Job;
-use crate::settings::{ClusterSettings, Settings};
+use crate::settings::{ClusterSettings, ExactlyOnce, Settings};
 use crate::stores::config::ConfigStore;
 
 /// The length of a worker's lease on its jobs, as a percentage of the session timeout.
 const LEASE_PERCENT: i64 = 90;
+/// Follows a protocol's name if the worker can run sources exactly once. The coordinator chooses
+/// such a name only if all workers offer it, and so tells each of them that they all can.
+const WITH_TRANSACTIONS: &str = "+ottla.exactly.once.v1";
 
 /// A worker's membership in its Connect group, and the assignor that it runs as the leader.
 #[derive(Clone)]
@@ -53,6 +56,8 @@ pub(crate) struct Group {
     lease: Lease,
     leaving: Option<Option<RequestId>>,
     pub(crate) rebalances: u64,
+    /// Whether all workers of the last stable generation can run sources exactly once.
+    pub(crate) has_transactions: bool,
 }
 
 /// The time at which the group coordinator last confirmed this worker's session, with the state of
@@ -119,6 +124,7 @@ impl Group {
             lease: Lease::default(),
             leaving: None,
             rebalances: 0,
+            has_transactions: false,
         })
     }
 
@@ -199,7 +205,7 @@ impl Group {
     fn protocol(&self) -> Protocol {
         self.membership
             .embedded_protocol()
-            .and_then(Protocol::by_name)
+            .and_then(|name| Protocol::by_name(name.trim_end_matches(WITH_TRANSACTIONS)))
             .unwrap_or(self.settings.protocol)
     }
 
@@ -237,6 +243,10 @@ impl Group {
         }
         self.perform_assignment(io, config);
         self.maintain_lease(io);
+        if self.membership.is_stable() {
+            let name = self.membership.embedded_protocol();
+            self.has_transactions = name.is_some_and(|name| name.ends_with(WITH_TRANSACTIONS));
+        }
         if !is_stopping
             && (self.is_outdated(config) || self.rejoin_at.is_some_and(|at| io.is_due(at)))
         {
@@ -269,8 +279,18 @@ impl Group {
             let spoken = Protocol::ALL
                 .into_iter()
                 .filter(|protocol| *protocol <= self.settings.protocol);
-            self.membership
-                .offer(spoken.map(|protocol| (protocol.name().into(), member.encode(protocol))));
+            let endings: &[&str] = match self.settings.exactly_once {
+                ExactlyOnce::Disabled => &[""],
+                _ => &[WITH_TRANSACTIONS, ""],
+            };
+            let mut offers = Vec::new();
+            for protocol in spoken {
+                for ending in endings {
+                    let name = format!("{}{ending}", protocol.name());
+                    offers.push((name.into(), member.encode(protocol)));
+                }
+            }
+            self.membership.offer(offers);
         }
         self.membership.join_now();
     }

@@ -110,8 +110,9 @@ keys! {
     STATUS_REPLICAS = "status.storage.replication.factor", OptionalNumber(UP_TO_THREE, -1..=SHORT_MAX);
     /// Further settings of a new status topic.
     STATUS_STORAGE = "status.storage.", Prefix;
-    /// Whether the group's sources write their records and offsets in one transaction.
-    EXACTLY_ONCE = "exactly.once.source.support", Choice("disabled", "one of disabled, preparing, enabled");
+    /// Whether sources write their records and offsets in one transaction. With `auto` the built-in
+    /// file and change sources do, in a group once all its workers can.
+    EXACTLY_ONCE = "exactly.once.source.support", Choice("auto", "one of auto, disabled, preparing, enabled");
     /// The group removes a worker that has sent no heartbeat for this long.
     SESSION_TIMEOUT = "session.timeout.ms", Number(10_000, 1..=INT_MAX);
     /// The time between a worker's heartbeats. It has to be below `session.timeout.ms`.

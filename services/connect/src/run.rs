@@ -71,6 +71,8 @@ pub(crate) struct RunConfig {
     pub(crate) stored: Arc<Properties>,
     pub(crate) config: Properties,
     pub(crate) task_config: Option<Properties>,
+    /// Whether a source's tasks write their records and offsets in one transaction.
+    pub(crate) is_exactly_once: bool,
 }
 
 /// The context that a running connector or task borrows from the worker: its identity, I/O, stores,

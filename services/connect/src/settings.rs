@@ -1,7 +1,7 @@
 //! The worker's own settings, from the keys of its file.
 
 use ottla_auth::Keys;
-use ottla_connect_api::Properties;
+use ottla_connect_api::{Connector, ConnectorKind, Properties};
 use ottla_service::NotBuilt;
 use ottla_service::common::BOOTSTRAP_SERVERS;
 use ottla_service::key::{Key, Number, OptionalNumber, OptionalText, Prefix};
@@ -30,6 +30,7 @@ pub struct Settings {
     /// The address by which other workers reach it; `None` without a REST server.
     pub(crate) url: Option<String>,
     pub(crate) cluster: Option<ClusterSettings>,
+    pub(crate) exactly_once: ExactlyOnce,
     pub(crate) flush_interval_ms: i64,
     pub(crate) shutdown_timeout_ms: i64,
     pub(crate) creates_topics: bool,
@@ -63,10 +64,23 @@ pub(crate) struct ClusterSettings {
 /// The value of `exactly.once.source.support`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExactlyOnce {
+    /// The connectors that ask for it run exactly once.
+    Auto,
     Disabled,
     /// The leader writes the config topic in transactions, and tasks do not yet.
     Preparing,
     Enabled,
+}
+
+impl ExactlyOnce {
+    /// Tells whether the tasks of `connector` write their records and offsets in transactions.
+    pub(crate) fn applies_to(self, connector: &dyn Connector, config: &Properties) -> bool {
+        match self {
+            Self::Auto => connector.is_exactly_once_by_default(config),
+            Self::Disabled | Self::Preparing => false,
+            Self::Enabled => connector.kind() == ConnectorKind::Source,
+        }
+    }
 }
 
 impl Settings {
@@ -115,14 +129,12 @@ impl Settings {
         let cluster = (mode == Mode::Distributed)
             .then(|| ClusterSettings::new(&keys))
             .transpose()?;
-        if cluster.is_none() && exactly_once(&keys)? != ExactlyOnce::Disabled {
-            return Err(key::EXACTLY_ONCE.blame(&keys, "only connect-distributed supports it"));
-        }
 
         Ok(Self {
             worker_id: worker_id.to_owned(),
             url,
             cluster,
+            exactly_once: exactly_once(&keys)?,
             flush_interval_ms: key::FLUSH_INTERVAL.get(&keys)?.max(1),
             shutdown_timeout_ms: key::SHUTDOWN_TIMEOUT.get(&keys)?,
             creates_topics: key::TOPIC_CREATION.get(&keys)?,
@@ -138,13 +150,6 @@ impl Settings {
     /// Returns the worker's settings in the form passed to plugins.
     pub fn properties(&self) -> Properties {
         ottla_connect_api::properties(self.keys.iter())
-    }
-
-    /// Returns the Connect cluster's `group.id` if `exactly.once.source.support` is enabled, and
-    /// `None` otherwise.
-    pub(crate) fn exactly_once_group(&self) -> Option<&str> {
-        let cluster = self.cluster.as_ref()?;
-        (cluster.exactly_once == ExactlyOnce::Enabled).then_some(&cluster.group_id)
     }
 
     /// Builds the specification for creating the source offsets topic `name`, from the worker's
@@ -225,6 +230,7 @@ impl ClusterSettings {
 /// Parses the worker's setting `exactly.once.source.support`.
 fn exactly_once(keys: &Keys) -> Result<ExactlyOnce, String> {
     key::EXACTLY_ONCE.get(keys, |word| match &*word.to_ascii_lowercase() {
+        "auto" => Some(ExactlyOnce::Auto),
         "disabled" => Some(ExactlyOnce::Disabled),
         "preparing" => Some(ExactlyOnce::Preparing),
         "enabled" => Some(ExactlyOnce::Enabled),
@@ -375,6 +381,6 @@ mod tests {
                 "{refusal}"
             );
         }
-        assert!(read(Mode::Standalone, "exactly.once.source.support=enabled").is_err());
+        assert!(read(Mode::Standalone, "exactly.once.source.support=enabled").is_ok());
     }
 }

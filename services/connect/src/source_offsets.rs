@@ -1,5 +1,9 @@
 //! The offsets of one source: in the worker's store, and in the connector's own topic if it has
 //! one (KIP-618). The own topic wins, and the worker's store gets a copy of all that is saved.
+//!
+//! A file cannot take part in a transaction, so a standalone worker gives an exactly-once source
+//! the topic [`STANDALONE_TOPIC`]. Its keys begin with the id of the offset file. So workers can
+//! share that topic, and deleting the file still resets the offsets.
 
 use ottla_connect_api::{Error, Properties, Result, SourceOffset};
 use ottla_protocol::Str;
@@ -11,6 +15,8 @@ use crate::stores::logs::Logs;
 use crate::stores::offsets::{ConnectorOffsets, OffsetStore};
 use crate::stores::writer::{WriteHandle, Writer};
 use crate::stores::{Entry, Store, Stores, Ticket};
+
+const STANDALONE_TOPIC: &str = "_ottla-connect-offsets";
 
 /// The reader and writer of one source connector's offsets, in the worker's store and in the
 /// connector's own topic if it has one (KIP-618). That topic takes precedence.
@@ -32,6 +38,7 @@ pub(crate) struct SourceOffsets {
 #[derive(Clone)]
 struct OwnTopic {
     name: Str,
+    key_prefix: String,
     producer_keys: ClientSettings,
     /// The topic's reader. `None` once it has reached the end.
     logs: Option<Logs>,
@@ -46,16 +53,21 @@ impl SourceOffsets {
         io: &mut Io,
         owner: Id,
         settings: &Settings,
+        stores: &Stores,
         name: &str,
         config: &Properties,
+        is_exactly_once: bool,
     ) -> Result<Self> {
-        let own = OwnTopic::new(
-            io,
-            owner,
-            &format!("connector-offsets-{name}"),
-            settings,
-            config,
-        )?;
+        let topic = offsets_topic(settings, config, is_exactly_once);
+        let client_id = format!("connector-offsets-{name}");
+        let own = match (topic, stores.state.offsets.file_id()) {
+            (None, _) | (Some(STANDALONE_TOPIC), None) => None,
+            (Some(topic), id) => {
+                let id = id.filter(|_| topic == STANDALONE_TOPIC);
+                let key_prefix = id.map_or_else(String::new, |id| format!("{id}/"));
+                OwnTopic::new(io, owner, &client_id, settings, config, topic, key_prefix)?
+            }
+        };
         Ok(Self {
             field_orders: Vec::new(),
             owner,
@@ -117,6 +129,16 @@ impl SourceOffsets {
             .collect()
     }
 
+    /// Encodes offsets as records for the connector's own topic, or else for the worker's.
+    pub(crate) fn topic_entries(&self, offsets: &[SourceOffset]) -> Vec<Entry> {
+        let prefix = self.own.as_ref().map_or("", |own| &own.key_prefix);
+        let mut entries = self.entries(offsets);
+        for entry in &mut entries {
+            entry.key = [prefix.as_bytes(), &entry.key].concat().into();
+        }
+        entries
+    }
+
     /// Starts a non-transactional write of a source task's offsets. They go to the worker's offset
     /// store, and also to the connector's own offsets topic if it has one.
     pub(crate) fn save(
@@ -126,6 +148,7 @@ impl SourceOffsets {
         offsets: &[SourceOffset],
     ) -> Result<()> {
         let entries = self.entries(offsets);
+        let own_entries = self.topic_entries(offsets);
         let mut written = None;
         if let Some(own) = &mut self.own {
             let writer = match &mut own.writer {
@@ -135,7 +158,7 @@ impl SourceOffsets {
                     none.insert(Writer::new(io, self.owner, &client_id, &own.producer_keys)?)
                 }
             };
-            written = Some(writer.write(io, &own.name, entries.clone()));
+            written = Some(writer.write(io, &own.name, own_entries));
         }
         self.saving = Some((stores.write_offsets(io, entries), written));
         Ok(())
@@ -163,11 +186,15 @@ impl SourceOffsets {
 }
 
 /// Returns the topic to which a connector's own producers write its offsets, if they do.
-pub(crate) fn offsets_topic<'a>(settings: &'a Settings, config: &'a Properties) -> Option<&'a str> {
+pub(crate) fn offsets_topic<'a>(
+    settings: &'a Settings,
+    config: &'a Properties,
+    is_exactly_once: bool,
+) -> Option<&'a str> {
     match config.get("offsets.storage.topic").map(|name| name.trim()) {
         Some(name) if !name.is_empty() => Some(name),
         // A transaction can include only the offsets in its own cluster.
-        _ if settings.exactly_once_group().is_some() => worker_topic(settings),
+        _ if is_exactly_once => worker_topic(settings).or(Some(STANDALONE_TOPIC)),
         _ => None,
     }
 }
@@ -189,16 +216,17 @@ impl OwnTopic {
         client_id: &str,
         settings: &Settings,
         config: &Properties,
+        name: &str,
+        key_prefix: String,
     ) -> Result<Option<Self>> {
         let producer_keys = settings
             .client_settings(ClientRole::Producer, config)
             .partitioned_by_key();
         let bootstrap = producer_keys.0.get(BOOTSTRAP_SERVERS);
         let is_elsewhere = bootstrap != settings.keys.get(BOOTSTRAP_SERVERS);
-        let is_own = |name: &&str| is_elsewhere || Some(*name) != worker_topic(settings);
-        let Some(name) = offsets_topic(settings, config).filter(is_own) else {
+        if !is_elsewhere && Some(name) == worker_topic(settings) {
             return Ok(None);
-        };
+        }
 
         // Read the topic from the cluster that the producer writes to.
         let [admin, consumer] = [ClientRole::Admin, ClientRole::Consumer].map(|role| {
@@ -219,6 +247,7 @@ impl OwnTopic {
         logs.read_to_end(io, 0);
         Ok(Some(Self {
             name: name.into(),
+            key_prefix,
             producer_keys,
             logs: Some(logs),
             store: OffsetStore::default(),
@@ -231,8 +260,10 @@ impl OwnTopic {
     fn read(&mut self, io: &mut Io) -> Result<bool> {
         if let Some(logs) = &mut self.logs {
             logs.tick(io, |_, record| {
-                self.store
-                    .apply(&record.key.unwrap_or_default(), record.value.as_deref());
+                let key = record.key.unwrap_or_default();
+                if let Some(key) = key.strip_prefix(self.key_prefix.as_bytes()) {
+                    self.store.apply(key, record.value.as_deref());
+                }
             })?;
         }
         if let Some(logs) = self.logs.take_if(|logs| logs.is_read_finished(0, 1)) {

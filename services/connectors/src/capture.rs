@@ -93,6 +93,10 @@ impl Connector for PostgresCapture {
         true
     }
 
+    fn is_exactly_once_by_default(&self, _: &ottla_connect_api::Properties) -> bool {
+        true
+    }
+
     fn start_pipeline(
         &self,
         config: &Config,

@@ -130,16 +130,17 @@ impl Host for Context {
             .clients
             .admin()?
             .describe_configs(ConfigResource::Topic(name))
-            .await;
+            .await
+            .ok();
+        let setting = |key| configs.as_ref()?.get(key)?.value.as_deref();
         Ok(Some(TopicFacts {
             partitions: topic.partitions.len() as i32,
             replicas: topic
                 .partitions
                 .first()
                 .map_or(1, |first| first.replicas.len() as i16),
-            retention_ms: configs
-                .ok()
-                .and_then(|configs| configs.get("retention.ms")?.value.as_ref()?.parse().ok()),
+            retention_ms: setting("retention.ms").and_then(|text| text.parse().ok()),
+            message_bytes_max: setting("max.message.bytes").and_then(|text| text.parse().ok()),
         }))
     }
 

@@ -83,13 +83,13 @@ keys! {
     /// The first values of a session's properties. `ottla-sql` reads them, as it does for `SET`.
     const SESSION_KEYS;
     /// The guarantee of persistent queries. `SET` chooses it for one query.
-    GUARANTEE = "ksql.streams.processing.guarantee", Choice("at_least_once", "at_least_once or exactly_once_v2");
+    GUARANTEE = "ksql.streams.processing.guarantee", Choice("exactly_once_v2", "at_least_once or exactly_once_v2");
     /// Where a new query begins to read: `earliest` or `latest`.
-    OFFSET_RESET = "ksql.streams.auto.offset.reset", OptionalText("latest for a stream, earliest for a table");
+    OFFSET_RESET = "ksql.streams.auto.offset.reset", OptionalText("earliest, except for a stream in a push query or INSERT INTO");
     /// Whether a record that cannot be read fails its query, instead of being skipped.
     FAILS_TO_READ = "ksql.fail.on.deserialization.error", Flag(false);
     /// Whether a record that cannot be written fails its query, instead of being skipped.
-    FAILS_TO_WRITE = "ksql.fail.on.production.error", Flag(false);
+    FAILS_TO_WRITE = "ksql.fail.on.production.error", Flag(true);
     /// Whether a record with an invalid timestamp fails its query, instead of being skipped.
     FAILS_AT_TIMESTAMP = "ksql.timestamp.throw.on.invalid", Flag(false);
     /// Whether the times and decimals of undeclared topics have their true types, instead of the

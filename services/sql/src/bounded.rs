@@ -6,8 +6,7 @@
 //!
 //! A plan is a tree of operators, each of which asks its input for the next row. The right sides of
 //! joins, and the results of subqueries, are first read into tables, one stage after another. Then
-//! the rows of the last scans flow through the tree. Expressions have the standard
-//! [`Rules`](crate::expression::Rules).
+//! the rows of the last scans flow through the tree.
 //!
 //! The engine starts no thread. A caller that has some can give them the decoding of the records.
 

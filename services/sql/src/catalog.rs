@@ -7,15 +7,16 @@ mod query;
 mod settings;
 mod source;
 mod upstream;
+mod widening;
 
 use std::collections::BTreeMap;
 
 pub(crate) use self::query::Explanation;
 pub(crate) use self::query::PLANNER_VERSION;
 pub use self::query::PersistentQuery;
-pub(crate) use self::query::{Purpose, SinkOrder};
+pub(crate) use self::query::{Creation, Purpose, RETENTION_MS_DEFAULT, SinkOrder};
 pub use self::settings::Settings;
-pub(crate) use self::settings::{CLOCK_DELAY, TABLE_ROWS};
+pub(crate) use self::settings::{CLOCK_DELAY, OFFSET_RESET, TABLE_ROWS};
 pub use self::source::{Column, Source};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
 pub(crate) use self::source::{Role, SourceWindow, TimestampColumn};

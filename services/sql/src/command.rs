@@ -19,6 +19,8 @@ use crate::{Error, Result, Type};
 
 /// The version of the JSON of a command.
 const VERSION: u32 = 1;
+/// The topic setting by which Ottla's brokers keep a result's rows although their times are old.
+pub const RETENTION_FROM_WRITE: &str = "ottla.retention.from.write";
 
 /// A numbered change to the SQL catalogue, with the text of the statement that made it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,6 +73,8 @@ pub struct Request<'a> {
     pub cluster: &'a dyn Cluster,
     /// The schema registry, which is only read.
     pub registry: Option<&'a dyn Registry>,
+    /// The wall clock, in ms since 1970.
+    pub now_ms: i64,
 }
 
 /// A source of Kafka topic metadata, which looks up a topic by name.
@@ -79,8 +83,8 @@ pub trait Cluster {
     fn topic(&self, name: &str) -> Option<TopicFacts>;
 }
 
-/// A topic's partition count, replication factor and retention. A query's sink topic inherits them
-/// from the topic of its first source.
+/// A topic's partition count, replication factor and limits. A query's sink topic inherits them
+/// from the topics of its sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicFacts {
     /// The number of partitions.
@@ -89,6 +93,8 @@ pub struct TopicFacts {
     pub replicas: i16,
     /// `retention.ms`, if it is known.
     pub retention_ms: Option<i64>,
+    /// `max.message.bytes`, if it is known.
+    pub message_bytes_max: Option<i32>,
 }
 
 /// The result of validating a statement: the command to write, its effects on topics and subjects,
@@ -122,6 +128,9 @@ pub enum Effect {
         replicas: Option<i16>,
         /// Whether that factor is the source topic's, since the statement has named none.
         inherits_replicas: bool,
+        /// Whether the statement has named no retention, so that the topic has to keep old rows
+        /// for ever if its cluster lacks [`RETENTION_FROM_WRITE`].
+        inherits_retention: bool,
         /// The topic's configuration, as keys and values.
         configs: Vec<(String, String)>,
     },
@@ -132,6 +141,15 @@ pub enum Effect {
 }
 
 impl Command {
+    pub(crate) fn new(statement: String, number: u64, change: Change) -> Self {
+        Self {
+            version: VERSION,
+            statement,
+            number,
+            change,
+        }
+    }
+
     /// Restricts the command's query, if it has one, so that it decodes only records whose schemas
     /// are registered under its own topics' subjects. See [`PersistentQuery::is_restricted`].
     pub fn restrict(&mut self) {

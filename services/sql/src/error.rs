@@ -12,6 +12,7 @@ pub(crate) mod state {
     pub(crate) const CARDINALITY: &str = "21000";
     pub(crate) const DATA: &str = "22000";
     pub(crate) const OUT_OF_RANGE: &str = "22003";
+    pub(crate) const LIMIT_EXCEEDED: &str = "54000";
     pub(crate) const INVALID_TIME: &str = "22007";
     pub(crate) const DIVISION_BY_ZERO: &str = "22012";
     pub(crate) const INVALID_TEXT: &str = "22P02";

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::arithmetic::quotient;
 pub(crate) use self::cast::{coerce, fit_decimal};
-pub(crate) use self::cast::{overflows_by_one_digit, parse, round_decimal, trim};
+pub(crate) use self::cast::{parse, round_decimal, trim};
 pub(crate) use self::common_type::{standard_type, widen};
 pub(crate) use self::compile::Compiler;
 pub(crate) use self::evaluate::{Frame, Node, Operation};
@@ -247,12 +247,13 @@ impl Context {
     }
 
     /// Records an error from evaluating an expression. In PostgreSQL's dialect the error fails the
-    /// query. In ksqlDB's it is only reported, and the query continues.
+    /// query. In ksqlDB's it is only reported, unless a limit would make a bounded result smaller.
     fn record_failure(&mut self, failure: EvaluationError) {
-        if self.is_postgres {
+        if !self.is_postgres {
+            self.report(|| failure.0.clone());
+        }
+        if self.is_postgres || failure.1 == state::LIMIT_EXCEEDED {
             self.fatal.get_or_insert_with(|| failure.into_error());
-        } else {
-            self.report(|| failure.0);
         }
     }
 
@@ -270,7 +271,7 @@ impl Context {
         if self.spent_bytes <= MAX_EVALUATION_BYTES {
             self.check_cancellation()
         } else {
-            fail(format!(
+            exceed(format!(
                 "it makes more than {MAX_EVALUATION_BYTES} bytes (MAX_EVALUATION_BYTES)"
             ))
         }
@@ -316,6 +317,12 @@ pub(crate) fn fail<T>(reason: impl Into<String>) -> Result<T, EvaluationError> {
     Err(EvaluationError(reason.into(), state::DATA))
 }
 
+/// Returns the error of an expression that is past one of Ottla's own limits.
+#[cold]
+pub(crate) fn exceed<T>(reason: String) -> Result<T, EvaluationError> {
+    Err(EvaluationError(reason, state::LIMIT_EXCEEDED))
+}
+
 /// Builds the error for a result that is too large for its SQL type.
 #[cold]
 pub(crate) fn out_of_range() -> EvaluationError {
@@ -327,7 +334,7 @@ pub(crate) fn out_of_range() -> EvaluationError {
 
 /// Evaluates an expression without columns and converts it to `ty`, for `INSERT VALUES`.
 pub fn constant(expr: &Expr, ty: &Type, context: &mut Context) -> Result<Value> {
-    let expression = Scope::default().compile(expr)?;
+    let expression = Scope::running().compile(expr)?;
     let value = expression.evaluate(&[], context);
     if let Some(message) = context.take_errors().into_iter().next() {
         return Err(Error::invalid(format!("{message}.")).at(expr.span));

@@ -24,8 +24,18 @@ pub(crate) use self::reader::{RawRecord, ReadError};
 pub use self::reader::{Reading, RowReader};
 pub use self::registered::Registry;
 pub(crate) use self::writer::{PayloadWriter, RowWriter};
+use crate::catalog::Source;
 use crate::syntax::quoted;
 use crate::{Error, Result, Type};
+
+/// Returns the key of a table's row for the group NULL, since a compacted topic takes no null key.
+/// Only JSON can spell it. No text, number or record with a schema has the other bytes.
+pub(crate) fn null_key(source: &Source) -> &'static [u8] {
+    match source.key_format.format {
+        Format::Json => b"null",
+        _ => b"\xffNULL",
+    }
+}
 
 /// A value of `KEY_FORMAT` or `VALUE_FORMAT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

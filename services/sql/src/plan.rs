@@ -14,7 +14,8 @@ use self::joins::Joins;
 pub(crate) use self::joins::{JoinStep, Side, Strategy};
 use self::relations::Relations;
 use self::result::Selection;
-use crate::catalog::{Column, Settings, Source, SourceWindow};
+pub(crate) use self::result::check_matches_sink;
+use crate::catalog::{Column, Creation, Settings, Source, SourceWindow};
 use crate::expression::{Expression, Scope};
 use crate::format::Format;
 use crate::select::Explosion;
@@ -61,6 +62,8 @@ pub(crate) struct Plan {
     pub steps: Vec<String>,
     /// Plans that agree in this can use each other's stores and internal topics.
     pub state: String,
+    /// `None` for a query of planner version 1 or 2, whose windows have ksqlDB's grace periods.
+    pub(crate) creation: Option<Creation>,
 }
 
 /// A stream or table that a query reads, with the columns that it uses.
@@ -81,10 +84,12 @@ impl Plan {
         partitions: &[i32],
         target: Target<'_>,
         settings: &Settings,
+        creation: Option<Creation>,
     ) -> Result<Self> {
         let is_persistent = !matches!(target, Target::Client);
         check_clauses(query, is_persistent)?;
         let mut relations = Relations::new(query, sources)?;
+        let query = &relations.without_aliases(query)?;
         if matches!(target, Target::New | Target::Existing(_)) {
             check_persistent(query, &relations)?;
         }
@@ -159,6 +164,7 @@ impl Plan {
                 .chain(joins.describe())
                 .collect(),
             state: String::new(),
+            creation,
             inputs,
         };
 
@@ -172,6 +178,13 @@ impl Plan {
 
         let scope =
             plan.add_explode_or_aggregate(grouped, &joins, &selection, scope, is_persistent)?;
+        if let Some(aggregation) = &mut plan.aggregation {
+            // Records without a key lie in any partition, and are one group.
+            let has_scattered_nulls =
+                plan.joins.is_empty() && partitions.iter().any(|count| *count > 1);
+            aggregation.is_keyed &= !has_scattered_nulls || creation.is_none();
+            aggregation.groups_nulls = !aggregation.is_keyed || !has_scattered_nulls;
+        }
         selection.finish(&mut plan, &scope, target)?;
         Ok(plan)
     }
@@ -182,9 +195,10 @@ impl Plan {
             .joins
             .iter()
             .filter(|join| join.kind != JoinKind::Inner);
-        outer.any(
-            |join| matches!(join.strategy, Strategy::Streams(within) if within.grace_ms.is_some()),
-        )
+        outer.any(|join| match join.strategy {
+            Strategy::Streams(within) => within.grace_ms.is_some() || self.creation.is_some(),
+            _ => false,
+        })
     }
 
     /// Tells whether the query can take back earlier results, as when a table row changes or a
@@ -197,6 +211,15 @@ impl Plan {
         };
         self.inputs[0].source.kind == SourceKind::Table
             || self.aggregation.as_ref().is_some_and(deletes_groups)
+    }
+
+    /// Returns the types of the columns of a row that has passed all joins.
+    pub(crate) fn row_types(&self) -> Vec<Type> {
+        let of_input = |Input { source, fields }: &Input| {
+            let all = source.fields();
+            Vec::from_iter(fields.iter().map(|field| all[*field].1.clone()))
+        };
+        self.inputs.iter().flat_map(of_input).collect()
     }
 
     /// Tells whether the query must decode the whole record key of its input `index`, as it must

@@ -4,6 +4,7 @@ mod aggregation;
 mod ends;
 mod insert;
 mod joins;
+mod misfits;
 mod push;
 mod row;
 mod table;
@@ -24,8 +25,11 @@ pub use self::push::{Change, PushQuery};
 pub(crate) use self::row::fuzz_row;
 pub use self::table::{Lookup, Materialization};
 pub use self::topology::Job;
-use crate::expression::Context;
+use crate::catalog::Column;
+use crate::expression::{Context, coerce};
 use crate::format::Registry;
+use crate::plan::comma_separated;
+use crate::{Type, Value};
 
 /// The external services that a query uses: schema registry, clock, random seed and error log. The
 /// default has no registry and no clock.
@@ -41,8 +45,8 @@ pub struct Environment {
     pub log: Arc<dyn Fn(Incident) + Send + Sync>,
 }
 
-/// A non-fatal error in a running query: a record could not be decoded, or its processing failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An error in a running query: a record could not be decoded, or its processing failed.
+#[derive(Clone, Debug, PartialEq)]
 pub enum Incident {
     /// The record was skipped.
     Unreadable {
@@ -58,6 +62,14 @@ pub enum Incident {
         message: String,
         /// The bytes of the unreadable key or value.
         bytes: Option<Bytes>,
+    },
+    /// A number does not fit the columns that were inferred. The query stops before the record, and
+    /// can go on after [`Catalog::widen`](crate::catalog::Catalog::widen).
+    TooNarrow {
+        /// The topic of the record.
+        topic: String,
+        /// The columns that would hold it.
+        wider: Vec<Column>,
     },
     /// An expression gave NULL for an error, or a row was left out.
     Failed {
@@ -100,6 +112,13 @@ impl fmt::Display for Incident {
                     "{topic}-{partition} at offset {offset}: the {part} cannot be read: {message}"
                 )
             }
+            Self::TooNarrow { topic, wider } => {
+                write!(
+                    f,
+                    "a number in {topic} needs the columns ({})",
+                    comma_separated(wider)
+                )
+            }
             Self::Failed { message } => f.write_str(message),
         }
     }
@@ -140,6 +159,8 @@ struct Evaluator {
     sequence: Arc<AtomicI64>,
     /// In a push query, the bytes that expressions have made of the current record.
     made_bytes: Option<Arc<AtomicUsize>>,
+    /// In a query that was widened, the types of a joined row's columns.
+    row_types: Option<Arc<[Type]>>,
 }
 
 impl Evaluator {
@@ -151,6 +172,7 @@ impl Evaluator {
             environment: environment.clone(),
             sequence,
             made_bytes: None,
+            row_types: None,
         }
     }
 
@@ -165,6 +187,18 @@ impl Evaluator {
             .into_iter()
             .for_each(|message| self.report(message));
         result
+    }
+
+    /// Gives a row that may have been stored before the query was widened the present types.
+    fn widen(&self, row: &mut [Value]) {
+        for (value, ty) in row
+            .iter_mut()
+            .zip(self.row_types.iter().flat_map(|types| &**types))
+        {
+            if let Some(wide) = coerce(value.clone(), ty) {
+                *value = wide;
+            }
+        }
     }
 
     /// Logs a processing error.

@@ -34,6 +34,7 @@ const IMPLIED_TOPIC: TopicFacts = TopicFacts {
     partitions: 4,
     replicas: 1,
     retention_ms: None,
+    message_bytes_max: None,
 };
 /// Turns on an experiment of ksqlDB that has other rules for keys.
 const NEW_PLANNER: &str = "ksql.new.query.planner.enabled";
@@ -270,6 +271,7 @@ impl<'a> TestRun<'a> {
             owner: None,
             cluster: &self.topics,
             registry,
+            now_ms: (self.environment.now_ms)(),
         };
         let mut decision = self.catalog.decide(statement, text, &request)?;
         decision.register(registry)?;
@@ -287,7 +289,7 @@ impl<'a> TestRun<'a> {
                     TopicFacts {
                         partitions,
                         replicas: replicas.unwrap_or(1),
-                        retention_ms: None,
+                        ..IMPLIED_TOPIC
                     },
                 );
             }

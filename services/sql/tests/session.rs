@@ -15,6 +15,8 @@ pub struct Session {
     pub settings: Settings,
     pub topics: BTreeMap<String, TopicFacts>,
     pub environment: Environment,
+    /// The time of the next statement.
+    pub now_ms: i64,
 }
 
 impl Session {
@@ -33,6 +35,7 @@ impl Session {
             owner: Some("kim"),
             cluster: &self.topics,
             registry,
+            now_ms: self.now_ms,
         };
         let mut decision =
             self.catalog
@@ -50,6 +53,7 @@ impl Session {
                         partitions: *partitions,
                         replicas: 3,
                         retention_ms: Some(7),
+                        message_bytes_max: None,
                     },
                 );
             }

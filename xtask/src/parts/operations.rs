@@ -76,7 +76,10 @@ fn capture_expiry(given: &Given) -> Outcome {
 }
 
 pub fn values(given: &Given) -> Outcome {
-    run(unittest("env", "values lakes imports")?, given.limit)
+    run(
+        unittest("env", "values lakes imports running")?,
+        given.limit,
+    )
 }
 
 pub fn testing(given: &Given) -> Outcome {

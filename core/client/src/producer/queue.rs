@@ -83,10 +83,6 @@ pub(super) struct PartitionQueue {
     pub leader: i32,
     /// The producer id and epoch of the last response, and its time, if it was a success.
     pub confirmed: Option<((i64, i16), Instant)>,
-    /// The ids of the other producers that this partition is known to refuse.
-    pub fenced: Vec<i64>,
-    /// The producer id whose fence is in flight in place of the first batch.
-    pub(crate) fence_in_flight: Option<i64>,
     /// The topic id and leader epoch at the last attempt.
     last_target: Option<(Uuid, i32)>,
 }
@@ -103,8 +99,6 @@ impl PartitionQueue {
             in_flight: 0,
             leader: -1,
             confirmed: None,
-            fenced: Vec::new(),
-            fence_in_flight: None,
             last_target: None,
         }
     }
@@ -119,7 +113,6 @@ impl PartitionQueue {
             .is_some_and(|(last_id, last_epoch)| last_id != topic_id || last_epoch > leader_epoch)
         {
             self.confirmed = None;
-            self.fenced.clear();
             let sent = self
                 .batches
                 .iter_mut()

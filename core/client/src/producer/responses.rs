@@ -46,10 +46,6 @@ impl Producer {
                 .position(|batch| batch.request.take_if(|id| *id == reply.id).is_some());
             let Some(index) = carried else { continue };
             queue.in_flight -= 1;
-            if let Some(producer_id) = queue.fence_in_flight.take() {
-                self.handle_fence_response(now, compressors, place, producer_id, outcome);
-                continue;
-            }
 
             match outcome {
                 Ok(base_offset) => self.complete_batch(now, place, index, base_offset),

@@ -295,8 +295,7 @@ impl Producer {
         self.in_flight.insert(id, (leader, places));
     }
 
-    /// Encodes a partition's next batch, and assigns its sequence number if it has none. If another
-    /// producer must first be fenced out of the partition, returns the batch that does so instead.
+    /// Encodes a partition's next batch, and assigns its sequence number if it has none.
     fn build_next_batch(
         &mut self,
         place: &TopicPartition,
@@ -310,9 +309,6 @@ impl Producer {
                 .cluster()
                 .leader_epoch(&place.topic, place.partition),
         );
-        if let Some(fence) = self.fences.build_next(&place.topic, queue, compressors) {
-            return Some(fence);
-        }
 
         let batch = queue.batches.get_mut(queue.in_flight)?;
         let sequence = *batch.sequence.get_or_insert_with(|| {

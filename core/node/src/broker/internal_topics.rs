@@ -103,6 +103,30 @@ pub(crate) fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTo
     })
 }
 
+/// Lets the transaction log follow the cluster, if that has fewer brokers than the unset factor. So
+/// exactly-once processing works with one or two, and the log gains replicas when more have come.
+pub(crate) fn fit_to_cluster(
+    broker: &BrokerConfig,
+    image: &MetadataImage,
+    topic: &mut CreatableTopic,
+) {
+    let brokers = i16::try_from(image.brokers().count()).unwrap_or(i16::MAX);
+    let settings = &broker.settings;
+    if *topic.name != *TRANSACTION_TOPIC
+        || !settings.is_default("transaction.state.log.replication.factor")
+        || brokers >= topic.replication_factor
+    {
+        return;
+    }
+
+    topic.replication_factor = -1;
+    if settings.is_default("transaction.state.log.min.isr") {
+        topic
+            .configs
+            .retain(|one| *one.name != *"min.insync.replicas");
+    }
+}
+
 /// Returns the definition with which a broker creates a share group's dead-letter topic.
 pub(super) fn dead_letter_topic(name: &str) -> CreatableTopic {
     let configs = vec![

@@ -50,7 +50,10 @@ config_struct! {
         segment_ms: i64 = "segment.ms",
         unclean_leader_election_enable: bool = "unclean.leader.election.enable",
     }
-    derived {}
+    derived {
+        /// `ottla.retention.from.write`
+        retains_from_write: bool = false,
+    }
 }
 
 impl TopicConfig {
@@ -71,6 +74,9 @@ impl TopicConfig {
         if let Some(bytes) = internal_segment_bytes(&overrides) {
             config.segment_bytes = bytes;
         }
+        config.retains_from_write = overrides.iter().any(|(name, value)| {
+            *name == "ottla.retention.from.write" && value.trim().eq_ignore_ascii_case("true")
+        });
         config
     }
 

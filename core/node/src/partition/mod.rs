@@ -810,6 +810,7 @@ fn log_config(
         segment_index_bytes: bytes(config.segment_index_bytes),
         index_interval_bytes: bytes(config.index_interval_bytes),
         retention_ms: config.retention_ms,
+        retains_from_write: config.retains_from_write,
         retention_bytes: config.retention_bytes,
         delete: config.cleanup_policy.delete,
         compact: config.cleanup_policy.compact,

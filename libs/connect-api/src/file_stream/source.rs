@@ -119,6 +119,12 @@ impl Connector for FileStreamSource {
     fn supports_exactly_once(&self, config: &Config) -> bool {
         config.optional("file").is_some()
     }
+
+    fn is_exactly_once_by_default(&self, config: &crate::Properties) -> bool {
+        config
+            .get("file")
+            .is_some_and(|file| !file.trim().is_empty())
+    }
 }
 
 /// Extracts and validates the byte position in a source offset.

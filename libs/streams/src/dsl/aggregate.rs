@@ -43,6 +43,8 @@ pub struct Times {
     /// The part of `grace` that the user has allowed for late records.
     pub lateness: i64,
     pub retention: i64,
+    /// The wall-clock time before which no window closes.
+    pub open_until: i64,
 }
 
 /// A way of windowing an aggregation, including no windowing at all.
@@ -137,6 +139,7 @@ impl Windows for TimeWindows {
             grace: self.grace_ms,
             lateness: self.grace_ms,
             retention: self.size_ms.saturating_add(self.grace_ms),
+            open_until: self.open_until_ms,
         })
     }
 
@@ -146,7 +149,8 @@ impl Windows for TimeWindows {
         fold: &Fold<'_, K, V, A>,
     ) -> Result {
         let Record { key, timestamp, .. } = fold.record;
-        let closed_until = cx.task.observe(cx.node, *timestamp) - self.grace_ms;
+        cx.task.observe(cx.node, *timestamp);
+        let closed_until = cx.task.closing_time(cx.node).saturating_sub(self.grace_ms);
         let first = (timestamp - self.size_ms + self.advance_ms).max(0) / self.advance_ms;
         let mut closed = 0;
         for start in (first..=timestamp / self.advance_ms).map(|index| index * self.advance_ms) {
@@ -183,6 +187,7 @@ impl Windows for SessionWindows {
             grace,
             lateness: self.grace_ms,
             retention: grace,
+            open_until: self.open_until_ms,
         })
     }
 
@@ -199,7 +204,9 @@ impl Windows for SessionWindows {
         let record = fold.record;
         let key = &record.key;
         let time = record.timestamp;
-        let open_from = cx.task.observe(cx.node, time) - self.gap_ms.saturating_add(self.grace_ms);
+        cx.task.observe(cx.node, time);
+        let wait_ms = self.gap_ms.saturating_add(self.grace_ms);
+        let open_from = cx.task.closing_time(cx.node).saturating_sub(wait_ms);
         let mut near =
             cx.task
                 .reader(*store)

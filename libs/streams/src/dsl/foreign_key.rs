@@ -62,7 +62,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let right = &other.place;
         right.send_old_values(true);
         left.send_old_values(true);
-        left.topology().needs_transactions = true;
 
         let part = |suffix: &str, prefix: &str| {
             left.part(

@@ -353,6 +353,7 @@ fn declare_store(place: &GraphPosition, prefix: &str, windows: impl Windows) -> 
 fn timing(windows: impl Windows) -> Timing {
     Timing {
         grace_ms: windows.times().map(|times| times.lateness),
+        open_until_ms: windows.times().map_or(0, |times| times.open_until),
         ..Timing::default()
     }
 }

@@ -51,7 +51,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         });
 
         self.place.send_old_values(true);
-        self.place.topology().needs_transactions = true;
         KGroupedTable {
             place: self.place.stateless("KTABLE-SELECT", step),
             topic: self.place.name.clone(),

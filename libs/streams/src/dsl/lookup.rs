@@ -63,19 +63,22 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 
     /// Lets the join with a table that has made this stream give an event the row of its own time,
     /// even if an outer join has held the event back. That needs watermarks. `is_derived` says
-    /// that another application writes the table.
+    /// that another application writes the table. An event up to `backlog_end_ms` that is older
+    /// than its key's first row meets the row of that time.
     ///
     /// The table must have a store of its own that nothing else reads, no key whose bytes begin
     /// with 0xff, and no row of zero bytes.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_table_history(self, is_derived: bool) -> Self {
+    pub fn with_table_history(self, is_derived: bool, backlog_end_ms: Option<i64>) -> Self {
         let stores = self.place.topology().nodes[self.place.node].stores.clone();
         if let [store] = stores[..] {
             let mut topology = self.place.topology();
             topology.stores[store].history_reader = Some(self.place.node);
             if let Some((table, _)) = topology.stores[store].table {
-                topology.nodes[table].timing.is_derived_table = is_derived;
+                let timing = &mut topology.nodes[table].timing;
+                timing.is_derived_table = is_derived;
+                timing.backlog_end_ms = backlog_end_ms;
             }
         }
         self
@@ -148,12 +151,18 @@ fn row_for_event<K: Serde, T: Serde>(
             if task.is_before_history(store) {
                 return Err(Error::late(task.timestamp));
             }
+            if let Some(end_ms) = task.backlog_end_ms(store)
+                && task.timestamp <= end_ms
+                && task.precedes_backlog_row(store, key, end_ms)?
+            {
+                return Ok(task.replaced_row(store, key, end_ms)?.unwrap_or(row));
+            }
             let lacks_row = row.is_some() && task.lacks_replaced_row(store, since);
             let row = task
                 .replaced_row(store, key, task.timestamp)?
                 .unwrap_or(row);
             if lacks_row || row.is_some() && task.is_before_oldest_row(store, key)? {
-                task.report_late_for_table(Error::late_for_table(task.timestamp));
+                task.report_late_join(Error::late_for_table(task.timestamp));
             }
             Ok(row)
         }

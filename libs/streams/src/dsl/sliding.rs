@@ -33,6 +33,7 @@ impl Windows for SlidingWindows {
             grace: self.grace_ms,
             lateness: self.grace_ms,
             retention,
+            open_until: 0,
         })
     }
 

@@ -359,6 +359,17 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         KGroupedStream::new(self.place.at(self.place.node), self.place.name.clone())
     }
 
+    /// Groups by the key that `key` returns, without a repartition. Records of one group have to be
+    /// in one partition already.
+    #[doc(hidden)]
+    pub fn group_in_place(&self, key: impl Fn(K) -> K + Shared) -> KGroupedStream<K, V> {
+        let keyed = move |old, value| (key(old), value);
+        self.add_stateless_node("KSTREAM-KEY-SELECT", move |cx, record| {
+            cx.forward(record.map(&keyed))
+        })
+        .group_by_key()
+    }
+
     /// Converts the stream to a table of each key's latest value, where a null value deletes the
     /// key. Repartitions first if an upstream operation may have changed the key.
     pub fn to_table(&self) -> KTable<K, V> {

@@ -10,10 +10,11 @@ use self::unmatched::{Slot, Unmatched};
 use super::lookup::join_output;
 use super::{GraphPosition, JoinKind, JoinWindows, Joiner, KStream, Materialized, reverse_joiner};
 use crate::state::{Layout, deserialize_stored};
+use crate::task::Task;
 use crate::topology::{NodeId, NodeKind, StoreId, Timing};
 use crate::{
-    Context, Data, Headers, Processor, Punctuation, Record, Result, Serde, Shared, StoreBuilder,
-    Windowed,
+    Context, Data, Error, Headers, Processor, Punctuation, Record, Result, Serde, Shared,
+    StoreBuilder, Windowed,
 };
 
 impl<K: Serde, V: Serde> KStream<K, V> {
@@ -101,6 +102,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
             join,
             window_size_ms: right.window_size_ms,
             is_left: false,
+            own: right_store,
             partners: left_store,
             joiner: reverse_joiner(&joiner),
         };
@@ -108,6 +110,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
             join,
             window_size_ms: left.window_size_ms,
             is_left: true,
+            own: left_store,
             partners: right_store,
             joiner,
         };
@@ -164,7 +167,7 @@ fn declare_stores(
             .declare_store(store(suffix, &format!("KSTREAM-OUTERSHARED-{number}")));
         Unmatched {
             store,
-            windows,
+            windows: windows.for_unmatched(),
             has_both_sides: kind == JoinKind::Outer,
         }
     });
@@ -233,6 +236,7 @@ struct Side<V, V2, R> {
     /// The size of the windows in this side's keys.
     window_size_ms: i64,
     is_left: bool,
+    own: StoreId,
     partners: StoreId,
     joiner: Joiner<V, V2, R>,
 }
@@ -252,7 +256,8 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
             ..
         } = self.join;
         let timing = Timing {
-            grace_ms: Some(windows.grace_ms),
+            grace_ms: Some(unmatched.map_or(windows, |held| held.windows).grace_ms),
+            open_until_ms: windows.open_until_ms,
             emits_on_close: unmatched.is_some(),
             keeps_order: true,
             delay_ms: unmatched.map_or(0, Unmatched::delay_ms),
@@ -268,6 +273,23 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
             .using(&stores)
             .timed(timing)
             .node
+    }
+
+    /// Tells whether the other side's record of `key` at `time` was emitted as unmatched: its
+    /// window has ended, and this side has had no record in it.
+    fn was_reported(&self, task: &Task, key: &Bytes, time: i64, stream_time: i64) -> Result<bool> {
+        let Join { kind, windows, .. } = self.join;
+        let is_held = kind == JoinKind::Outer || (kind == JoinKind::Left && !self.is_left);
+        let end = time.saturating_add(windows.extent_ms(!self.is_left));
+        if !windows.reports_at_end || !is_held || end >= stream_time {
+            return Ok(false);
+        }
+
+        let start = time - windows.extent_ms(self.is_left);
+        let matches = task
+            .reader(self.own)
+            .windows::<Windowed<()>, V>(key, start, end)?;
+        Ok(matches.is_empty())
     }
 
     /// Emits the left or outer join's result for each record whose window has closed by
@@ -368,7 +390,11 @@ impl<K: Serde, V: Serde, V2: Serde, R: Data> Processor<K, V, K, R> for Side<V, V
 
         let from = timestamp - windows.extent_ms(!self.is_left);
         let to = timestamp.saturating_add(windows.extent_ms(self.is_left));
-        if to < stream_time - windows.grace_ms {
+        if to
+            < cx.task
+                .closing_time(cx.node)
+                .saturating_sub(windows.grace_ms)
+        {
             // It still meets the partners that are left.
             cx.task.report_late(1);
         }
@@ -378,6 +404,9 @@ impl<K: Serde, V: Serde, V2: Serde, R: Data> Processor<K, V, K, R> for Side<V, V
             .reader(self.partners)
             .windows::<Windowed<()>, V2>(&key, from, to)?;
         for (Windowed { start, .. }, partner, _) in &partners {
+            if self.was_reported(cx.task, &key, *start, stream_time)? {
+                cx.task.report_late_join(Error::late_match(timestamp));
+            }
             unmatched.map_or(Ok(()), |unmatched| {
                 unmatched.remove(cx.task, *start, !self.is_left, &key)
             })?;
@@ -393,7 +422,7 @@ impl<K: Serde, V: Serde, V2: Serde, R: Data> Processor<K, V, K, R> for Side<V, V
 
         // Java does not wait for a partner during the grace period, if the record comes in it.
         let open_from = if has_watermarks {
-            stream_time - windows.grace_ms
+            stream_time - windows.for_unmatched().grace_ms
         } else {
             stream_time
         };

@@ -119,9 +119,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let store = place
             .topology()
             .declare_store(StoreBuilder::new(&store, Layout::Buffer).with_caching());
-        if rule.window_end.is_none() {
-            place.topology().delaying_stores.push(store);
-        }
 
         place.refuse_store(&name);
         place.send_old_values(true);

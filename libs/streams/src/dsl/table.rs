@@ -181,20 +181,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         }))
     }
 
-    /// Marks the topology as needing transactions if this table comes from an `until_time_limit`
-    /// suppression. Call it when adding an operator that drops tombstones for absent rows. The
-    /// suppression may delay a tombstone until after a replay of the input, and that operator could
-    /// then lose it.
-    pub(super) fn require_transactions_if_suppressed(&self) {
-        let mut topology = self.place.topology();
-        let is_delayed = self
-            .view
-            .stores
-            .iter()
-            .any(|store| topology.delaying_stores.contains(store));
-        topology.needs_transactions |= is_delayed;
-    }
-
     /// Creates the table that results from mapping or filtering this table's rows with `compute`.
     /// `prefix` starts the new node's name. With `is_quiet`, no tombstone is forwarded for a row
     /// that is known to be absent already.
@@ -207,9 +193,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let store = self.declare_materialized_store();
         let parent = self.view.clone();
         let recompute = compute.clone();
-        if is_quiet || store.is_some() {
-            self.require_transactions_if_suppressed();
-        }
 
         let step = NodeKind::step(
             move |cx: &mut Context<'_, K, Change<V2>>, mut record: Record<K, Change<V>>| {

@@ -114,7 +114,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             self.place.send_old_values(true);
         }
 
-        self.require_transactions_if_suppressed();
         let view = other.view.clone();
         let own_stores = self.view.stores.clone();
         let step = NodeKind::step(

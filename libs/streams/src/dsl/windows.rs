@@ -11,6 +11,7 @@ pub struct TimeWindows {
     pub(super) size_ms: i64,
     pub(super) advance_ms: i64,
     pub(super) grace_ms: i64,
+    pub(super) open_until_ms: i64,
 }
 
 impl TimeWindows {
@@ -26,6 +27,17 @@ impl TimeWindows {
             size_ms: millis(size),
             advance_ms: millis(advance),
             grace_ms: 0,
+            open_until_ms: 0,
+        }
+    }
+
+    /// Keeps all windows open until the wall clock reaches `time_ms`, however old they are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_until(self, time_ms: i64) -> Self {
+        Self {
+            open_until_ms: time_ms,
+            ..self
         }
     }
 
@@ -73,6 +85,7 @@ impl SlidingWindows {
 pub struct SessionWindows {
     pub(super) gap_ms: i64,
     pub(super) grace_ms: i64,
+    pub(super) open_until_ms: i64,
 }
 
 impl SessionWindows {
@@ -81,6 +94,17 @@ impl SessionWindows {
         Self {
             gap_ms: millis(gap),
             grace_ms: 0,
+            open_until_ms: 0,
+        }
+    }
+
+    /// Keeps all windows open until the wall clock reaches `time_ms`, however old they are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_until(self, time_ms: i64) -> Self {
+        Self {
+            open_until_ms: time_ms,
+            ..self
         }
     }
 
@@ -102,7 +126,9 @@ pub struct JoinWindows {
     pub(super) before_ms: i64,
     pub(super) after_ms: i64,
     pub(super) grace_ms: i64,
+    pub(super) open_until_ms: i64,
     pub(super) is_eager: bool,
+    pub(super) reports_at_end: bool,
 }
 
 impl JoinWindows {
@@ -112,7 +138,19 @@ impl JoinWindows {
             before_ms: millis(difference),
             after_ms: millis(difference),
             grace_ms: 0,
+            open_until_ms: 0,
             is_eager: false,
+            reports_at_end: false,
+        }
+    }
+
+    /// Keeps all windows open until the wall clock reaches `time_ms`, however old they are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_until(self, time_ms: i64) -> Self {
+        Self {
+            open_until_ms: time_ms,
+            ..self
         }
     }
 
@@ -152,6 +190,26 @@ impl JoinWindows {
         Self {
             is_eager: true,
             ..self
+        }
+    }
+
+    /// Makes a left or outer join emit an unmatched record when its window ends. A match that comes
+    /// in the grace period is still emitted, and is counted as late.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unmatched_at_end(self) -> Self {
+        Self {
+            reports_at_end: true,
+            ..self
+        }
+    }
+
+    /// Returns these windows with the grace period for which an unmatched record is held back.
+    pub(super) fn for_unmatched(self) -> Self {
+        if self.reports_at_end {
+            self.grace(Duration::ZERO)
+        } else {
+            self
         }
     }
 

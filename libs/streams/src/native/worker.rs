@@ -18,10 +18,6 @@ use tokio::sync::mpsc::{
 use crate::runtime::StreamThread;
 use crate::{Error, ErrorKind, Event, Result};
 
-/// A write that is still undelivered after this time is dropped, so that it cannot arrive once its
-/// task has moved. By default a session outlasts the thread's last write by at least 30 s.
-const DELIVERY_TIMEOUT_MS: u32 = 20_000;
-
 /// A `StreamThread` behind a lock, with the channel to the loop that drives it.
 pub(super) struct Worker {
     thread: Mutex<StreamThread>,
@@ -75,8 +71,7 @@ impl Worker {
         let runtime = wait(async { Handle::current() });
         let messages = self.messages.clone();
         let tell = move |event, refusal| _ = messages.send(Message::Link(event, refusal));
-        let mut links = Connections::new(runtime, dialer, Timing::default(), tell)
-            .with_delivery_timeout(DELIVERY_TIMEOUT_MS);
+        let mut links = Connections::new(runtime, dialer, Timing::default(), tell);
         let compressors = compressors();
         let started = Instant::now();
         let mut pause = Duration::ZERO;
@@ -120,7 +115,7 @@ impl Worker {
                 }
             }
 
-            let effects = thread.take_effects_at(now(started).monotonic);
+            let effects = thread.take_effects();
             let events = thread.take_events();
             let deadline = thread.deadline();
             let outcome = thread.outcome();

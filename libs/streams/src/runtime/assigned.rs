@@ -448,9 +448,6 @@ impl StreamThread {
             task.has_new_metadata = is_commit_read && queues.any(|queue| queue.committed.is_some());
 
             resume_inputs(task, plan, admin, &mut self.consumer, self.now.monotonic)?;
-            if let Phase::Restoring(last_commit) = &assigned.phase {
-                self.writer.fencing.inherit(admin, *id, &last_commit.marks);
-            }
             assigned.phase = Phase::Running;
             task.start(&plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;
         }

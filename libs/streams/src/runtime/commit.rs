@@ -85,17 +85,14 @@ impl StreamThread {
 
     /// Tells whether the thread has output records, state store changes or consumed offsets that
     /// are not committed yet. A change to only the metadata string of an offset commit does not
-    /// count. Neither do the held writes of `init`, which runs again wherever the task starts next.
+    /// count.
     pub(super) fn has_uncommitted_work(&self) -> bool {
         let has_written = |task: &Task| {
             let mut stores = task.stores.values();
             !task.output.records().is_empty()
                 || stores.any(|store| store.cache_bytes() + store.pending_bytes() > 0)
         };
-        let has_work = |task: &Task| {
-            (self.writer.fencing.may_write(task.id) && has_written(task))
-                || self.has_uncommitted_offsets(task)
-        };
+        let has_work = |task: &Task| has_written(task) || self.has_uncommitted_offsets(task);
         self.writer.is_dirty || self.running_tasks().any(has_work)
     }
 
@@ -132,7 +129,22 @@ impl StreamThread {
             || deferred_bytes > 2 * PENDING_BYTES_MAX
             || self.is_revoking()
             || self.blocks_watermark()
+            || self.has_caught_up_work()
             || self.running_tasks().any(|task| task.wants_commit)
+    }
+
+    /// Tells whether the thread has results to commit and no input left. Readers see the results
+    /// only after the commit, so waiting would delay them and gather nothing more.
+    fn has_caught_up_work(&self) -> bool {
+        let mut queues = self.running_tasks().flat_map(|task| &task.inputs.queues);
+        self.plan.settings.commits_when_caught_up
+            && !self.limit.has_backlog
+            && queues.all(|queue| {
+                self.consumer
+                    .lag(&queue.partition)
+                    .is_none_or(|lag| lag <= 0)
+            })
+            && self.has_uncommitted_work()
     }
 
     /// Advances the commit in progress. It flushes the output, waits for the transaction or offset
@@ -177,7 +189,6 @@ impl StreamThread {
                 self.note_changelog_ends();
                 let changed = self
                     .running_tasks()
-                    .filter(|task| self.writer.fencing.may_write(task.id))
                     .filter(|task| task.has_new_metadata || self.has_uncommitted_offsets(task));
                 let positions = changed.flat_map(|task| self.positions_of(task));
                 let records = self.offsets_topic.records(positions);
@@ -192,12 +203,10 @@ impl StreamThread {
         }
     }
 
-    /// Sends the deferred changelog records that `take` selects, for each task that may write.
+    /// Sends the deferred changelog records that `take` selects.
     fn send_deferred(&mut self, take: fn(&mut Output) -> Output) {
-        for (id, assigned) in &mut self.tasks {
-            if let Some(deferred) = &mut assigned.task.deferred
-                && self.writer.fencing.may_write(*id)
-            {
+        for assigned in self.tasks.values_mut() {
+            if let Some(deferred) = &mut assigned.task.deferred {
                 self.writer.send(take(deferred));
             }
         }
@@ -255,8 +264,7 @@ impl StreamThread {
                 Some(next) => next.leader_epoch,
                 None => self.consumer.position_epoch(&queue.partition),
             };
-            let fencing = &self.writer.fencing;
-            let metadata = offsets::encode_metadata(&self.admin, fencing, task, queue, offset);
+            let metadata = offsets::encode_metadata(&self.admin, task, queue, offset);
             Some(Position {
                 partition: queue.partition.clone(),
                 topic_id: queue.topic_id,
@@ -275,13 +283,10 @@ impl StreamThread {
             for queue in &mut task.inputs.queues {
                 queue.committed = queue.position(self.consumer.position(&queue.partition));
             }
-            if self.writer.fencing.may_write(task.id) {
-                task.stores.values_mut().try_for_each(Store::commit)?;
-            }
+            task.stores.values_mut().try_for_each(Store::commit)?;
             task.wants_commit = false;
             task.has_new_metadata = false;
         }
-        self.apply_committed_fencing();
 
         let now = self.now.monotonic;
         self.commit = Commit::Idle;

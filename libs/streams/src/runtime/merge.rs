@@ -422,7 +422,7 @@ fn lanes_behind<'a>(
     let settings = &task.plan.settings;
     let is_table = !lanes.timing.is_of_events();
     let waits = settings.task_idle_ms_max >= 0;
-    let needs_all = lanes.timing.is_read_ahead(settings);
+    let needs_all = lanes.timing.is_read_ahead(settings) || lanes.timing.is_of_backlog(head.time);
     // A table's row of the very same time comes first too.
     lanes.silent().filter(move |lane| {
         waits && (needs_all || lane.reached.time - i64::from(is_table) < head.time)

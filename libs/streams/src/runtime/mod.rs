@@ -6,7 +6,6 @@ mod backlog;
 mod commit;
 mod deletions;
 mod events;
-mod fencing;
 mod fetching;
 mod fork;
 mod freshness;
@@ -43,6 +42,7 @@ pub use self::events::{Event, Role, State};
 use self::fetching::end_offset;
 use self::globals::Globals;
 pub(crate) use self::globals::update_global;
+use self::guarantee::TransactionWait;
 use self::member::Member;
 use self::offsets_topic::OffsetsTopic;
 use self::processing::ProcessingLimit;
@@ -78,10 +78,8 @@ pub struct StreamThread {
     consumer: Consumer,
     restorer: Restorer,
     writer: Writer,
-    /// The time since which tasks have waited for the transactional id. `None` once it has worked.
-    transactions_awaited_since: Option<Instant>,
-    /// Whether the producer's effects are held back until the group confirms the thread's tasks.
-    is_holding_writes: bool,
+    /// The wait for the first transactional producer. `None` once that has worked.
+    transaction_wait: Option<TransactionWait>,
     globals: Globals,
     offsets_topic: OffsetsTopic,
     tasks: BTreeMap<TaskId, AssignedTask>,
@@ -150,8 +148,7 @@ impl StreamThread {
                 consumer,
                 restorer: Restorer::new(&plan.settings),
                 writer: Writer::new(plan, transactional_id.into(), rng.fork()),
-                transactions_awaited_since: Some(Instant(0)),
-                is_holding_writes: false,
+                transaction_wait: Some(TransactionWait::default()),
                 globals: Globals::open(plan, &**storage, number)?,
                 offsets_topic: OffsetsTopic::default(),
                 tasks: BTreeMap::new(),
@@ -217,7 +214,6 @@ impl StreamThread {
         self.heartbeat()?;
 
         self.update_task_phases();
-        self.update_claims();
         self.apply_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(
@@ -257,30 +253,12 @@ impl StreamThread {
         )
     }
 
-    /// Lets the producer send, unless the thread may have lost its tasks to another member.
+    /// Lets the producer send, and handles its responses.
     fn drive_producer(&mut self, compressors: &Compressors) -> Result<(), ThreadError> {
-        if self.may_be_zombie(self.now.monotonic) {
-            // A member that is to join again sends no heartbeat until its tasks have stopped.
-            if self.member.is_joining() {
-                let reason = "the commit before a new join has taken too long";
-                return Err(ThreadError::Recoverable(reason.to_owned()));
-            }
-            return Ok(());
-        }
-
-        // A refusal of the transactional id is no failure if the thread can do without it.
         let outcome = self.writer.tick(self.now, compressors, &mut self.events);
-        self.maybe_give_up_transactions()?;
+        // Its error says more than the producer's.
+        self.check_transactions()?;
         outcome
-    }
-
-    /// Tells whether this thread must stop writing, because the group may have reassigned its tasks
-    /// without its knowledge. This applies only without transactions, where the old owner is fenced
-    /// in a table's partition only once the new owner has written there.
-    fn may_be_zombie(&self, now: Instant) -> bool {
-        !self.plan.settings.is_exactly_once
-            && !self.member.has_lease(now)
-            && self.running_tasks().next().is_some()
     }
 
     /// Discards the thread's uncommitted work, so that its tasks resume from the committed offsets
@@ -289,11 +267,7 @@ impl StreamThread {
     fn roll_back(&mut self) {
         self.member.rejoin();
         self.writer.producer.session().network().close();
-
-        // The tick may have outlasted the lease, so the old producer's requests are dropped.
-        self.is_holding_writes = !self.plan.settings.is_exactly_once;
         self.effects = self.take_effects();
-        self.is_holding_writes = false;
 
         self.writer.replace();
         self.commit = Commit::Idle;
@@ -326,7 +300,10 @@ impl StreamThread {
             return;
         }
         self.failure = Some(error);
+        let has_had_producer = self.transaction_wait.take().is_none();
         self.roll_back();
+        // There is nothing to abort, and a new producer would wait in vain too.
+        self.writer.is_aborting &= has_had_producer;
         self.close();
     }
 
@@ -393,42 +370,11 @@ impl StreamThread {
         Some(pending.fold(now.plus_ms(POLL_MS), Instant::min))
     }
 
-    /// Takes the pending network operations of the thread's Kafka clients. The producer's requests
-    /// are left out while the thread may have lost its tasks, until the group confirms them.
+    /// Takes the queued network operations of the thread's Kafka clients. Connection ids are
+    /// rewritten to be unique across the clients.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
-        let mut effects = self.take_effects_of(|_| true);
-        // A producer that is closed while its requests are held back must not send them.
-        if self.is_holding_writes {
-            effects.retain(|effect| match effect {
-                LinkEffect::Send { link, .. } => link.0 >> LINK_BITS < PRODUCER,
-                _ => true,
-            });
-        }
-        effects
-    }
-
-    /// Takes the network operations that are safe to perform at `now`. Writes are held back while
-    /// the thread's group membership may have expired, as after a slow processor or a pause. Read
-    /// the clock after the tick, so that such delays count. Use either this or `take_effects`,
-    /// never both.
-    #[doc(hidden)]
-    pub fn take_effects_at(&mut self, now: Instant) -> Vec<LinkEffect> {
-        if self.state == State::Closed {
-            return self.take_effects();
-        }
-        let holds = self.may_be_zombie(now);
-        self.is_holding_writes = holds;
-        self.take_effects_of(|client| client < PRODUCER || !holds)
-    }
-
-    /// Takes the queued network operations of the thread's Kafka clients that `is_wanted` selects
-    /// by client number. Connection ids are rewritten to be unique across the clients.
-    fn take_effects_of(&mut self, is_wanted: impl Fn(u64) -> bool) -> Vec<LinkEffect> {
         let mut effects = std::mem::take(&mut self.effects);
         for (client, session) in self.sessions() {
-            if !is_wanted(client) {
-                continue;
-            }
             for mut effect in session.take_effects() {
                 let (LinkEffect::Open { link, .. }
                 | LinkEffect::Send { link, .. }

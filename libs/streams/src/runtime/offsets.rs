@@ -12,7 +12,6 @@ use ottla_protocol::{Str, Uuid};
 
 use super::admin::{Admin, Call};
 use super::deletions::{is_table, was_read};
-use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
 use crate::task::{Lanes, Queue, ReplayState, Task};
@@ -97,16 +96,6 @@ impl MetadataValues {
     /// Returns the number stored under `name` in a committed offset's metadata.
     pub(crate) fn get(&self, name: &str) -> Option<i64> {
         self.0.get(name).copied()
-    }
-
-    /// Returns `(n, value)` for each entry of the commit metadata whose name is `prefix` followed
-    /// by a number `n`.
-    pub(crate) fn numbered(&self, prefix: &str) -> Vec<(i64, i64)> {
-        let number = |name: &str| name.strip_prefix(prefix)?.parse::<i64>().ok();
-        self.0
-            .iter()
-            .filter_map(|(name, value)| Some((number(name)?, *value)))
-            .collect()
     }
 
     /// Returns a processor node's stream time from the offset commit metadata. Generated node names
@@ -230,7 +219,7 @@ fn cluster_hash(admin: &Admin) -> [u8; 4] {
 /// Builds a prefix for keys in offset commit metadata, from `kind` and a hash of the cluster's id.
 /// If the offsets are copied to another cluster, where ids mean something else, such keys no longer
 /// match.
-pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
+fn cluster_prefix(admin: &Admin, kind: &str) -> String {
     format!("{kind} {:x} ", u32::from_be_bytes(cluster_hash(admin)))
 }
 
@@ -250,13 +239,7 @@ fn changelog_id(store: &Store) -> String {
 
 /// Builds the metadata string of an input partition's offset commit. It carries what a restarted
 /// task needs, such as event-time progress and whether the task was still running.
-pub(super) fn encode_metadata(
-    admin: &Admin,
-    fencing: &Fencing,
-    task: &Task,
-    queue: &Queue,
-    offset: i64,
-) -> Str {
+pub(super) fn encode_metadata(admin: &Admin, task: &Task, queue: &Queue, offset: i64) -> Str {
     let suffix = if task.plan.settings.has_watermarks {
         encode_suffix(admin, queue, offset)
     } else {
@@ -265,7 +248,7 @@ pub(super) fn encode_metadata(
 
     let mut numbers = Vec::new();
     let mut count = 0_i32;
-    for MetadataEntry { name, value } in metadata_entries(admin, fencing, task, queue) {
+    for MetadataEntry { name, value } in metadata_entries(admin, task, queue) {
         if numbers.len() + name.len() + suffix.len() < NUMBERS_BYTES_MAX {
             put_sized(&mut numbers, Some(name.as_bytes()));
             numbers.extend(value.to_be_bytes());
@@ -298,12 +281,7 @@ fn encode_suffix(admin: &Admin, queue: &Queue, offset: i64) -> Vec<u8> {
 
 /// Lists the named numbers to commit for an input. The most important come first, since the
 /// metadata may lack room for all.
-fn metadata_entries(
-    admin: &Admin,
-    fencing: &Fencing,
-    task: &Task,
-    queue: &Queue,
-) -> Vec<MetadataEntry> {
+fn metadata_entries(admin: &Admin, task: &Task, queue: &Queue) -> Vec<MetadataEntry> {
     let plan = &task.plan;
     let has_watermarks = plan.settings.has_watermarks;
     let output_time = if !has_watermarks {
@@ -328,9 +306,6 @@ fn metadata_entries(
         if let Some(value) = value {
             entries.push(MetadataEntry::new(name, value));
         }
-    }
-    if let Some(name) = fencing.claim_mark(admin, task.id) {
-        entries.push(MetadataEntry::new(name, 1));
     }
     // With watermarks, the suffix has the topic's id.
     if !has_watermarks && is_table(plan, queue) {
@@ -357,7 +332,6 @@ fn metadata_entries(
             entries.push(topic_id_entry(admin, OTHER_TOPIC, other));
         }
     }
-    entries.extend(fencing.predecessor_marks(admin));
     entries
 }
 

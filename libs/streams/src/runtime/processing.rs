@@ -25,7 +25,7 @@ pub(super) struct ProcessingLimit {
     /// Whether a task reached the limit in the last tick.
     is_busy: bool,
     /// Whether processable records are left, so that no more are fetched.
-    has_backlog: bool,
+    pub has_backlog: bool,
 }
 
 /// A task's turn to process records in one tick.
@@ -65,11 +65,7 @@ impl StreamThread {
         }
 
         let is_ready = self.commit.is_idle() && self.writer.has_room() && self.globals.are_loaded;
-        if !is_ready
-            || self.is_revoking()
-            || self.is_holding_writes
-            || self.may_be_zombie(self.now.monotonic)
-        {
+        if !is_ready || self.is_revoking() {
             return Ok(());
         }
 
@@ -87,7 +83,7 @@ impl StreamThread {
         self.send_task_output(cached_bytes > self.plan.settings.cache_bytes_max)
     }
 
-    /// Gives each running task that may write a turn, unless it is ahead of the slowest one.
+    /// Gives each running task a turn, unless it is ahead of the slowest one.
     fn run_tasks(&mut self) -> Result {
         let now = self.now.monotonic;
         let turn = Turn {
@@ -100,9 +96,6 @@ impl StreamThread {
 
         for assigned in running_mut(&mut self.tasks) {
             let task = &mut assigned.task;
-            if !self.writer.fencing.may_write(task.id) {
-                continue;
-            }
             task.follow_clock();
             if let Some(merge) = &mut assigned.merge {
                 merge.follow_progress(task, now);
@@ -133,16 +126,12 @@ impl StreamThread {
     }
 
     /// Passes the running tasks' output records on to be produced to Kafka. If `flushes` is set,
-    /// the tasks' state store caches are flushed first. The output of a processor's `init` stays in
-    /// its task until the task may write.
+    /// the tasks' state store caches are flushed first.
     pub(super) fn send_task_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
         for AssignedTask { task, .. } in running_mut(&mut self.tasks) {
-            let may_write = self.writer.fencing.may_write(task.id);
             // A record takes less memory in a batch, and a flush gives many.
             let mut send = |output: &mut Output| {
-                if may_write {
-                    self.writer.send(output.take());
-                }
+                self.writer.send(output.take());
                 self.writer.hand_over(self.now)
             };
             if flushes {

@@ -38,7 +38,7 @@ pub(super) struct Restorer {
     pub consumer: Consumer,
     changelogs: BTreeMap<TopicPartition, Changelog>,
     /// The number of offsets that follow a commit's last record: with exactly once, its marker.
-    pub marker_count: i64,
+    marker_count: i64,
 }
 
 /// The restoration state of one changelog partition.

@@ -14,7 +14,6 @@ use ottla_client::{DeliveryError, Producer, Topics};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_record::Compressors;
 
-use super::fencing::Fencing;
 use super::{Event, ThreadError, refused_request_error};
 use crate::ErrorKind;
 use crate::task::{Output, Route, carried_time, dead_letter};
@@ -26,6 +25,8 @@ const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 const RECORD_BYTES: usize = 64;
 /// A little less than the default of `message.timestamp.after.max.ms`.
 const FUTURE_MS_MAX: i64 = 55 * 60_000;
+/// A changelog of windows expires by its timestamps, so an older one travels in a header.
+const PAST_MS_MAX: i64 = 3_600_000;
 
 /// The range of record timestamps that a topic is assumed to accept: up to a limit in the future,
 /// none in the future, or only the current time. The writer moves to a narrower range each time
@@ -41,11 +42,10 @@ enum AcceptedTimestamps {
 /// A stream thread's producer, with the output records that are waiting to be sent or acknowledged.
 #[derive(Clone)]
 pub(super) struct Writer {
-    pub plan: Arc<Plan>,
+    plan: Arc<Plan>,
     transactional_id: Str,
     rng: Rng,
     pub producer: Producer,
-    pub fencing: Fencing,
     /// The number of producers that this one has replaced.
     pub generation: u64,
     /// Whether the previous producer may have left a transaction open.
@@ -87,7 +87,6 @@ impl Writer {
         };
         Self {
             producer: producer.with_options(options),
-            fencing: Fencing::new(plan),
             plan: plan.clone(),
             transactional_id,
             rng,
@@ -218,7 +217,7 @@ impl Writer {
                 Err(error) => self.apply_error_handler(&last.topic, error, events)?,
             }
         }
-        self.fencing.follow_producer(&self.producer)
+        Ok(())
     }
 
     /// Passes the queued output records to the producer, if it is ready. If a record's topic has no
@@ -258,7 +257,9 @@ impl Writer {
         };
 
         // A header of the same form that came with the input must not be taken for that header.
-        let needs_header = is_refused || carried_time::read(record.headers).is_some();
+        let needs_header = is_refused
+            || carried_time::read(record.headers).is_some()
+            || (timestamp < now.wall - PAST_MS_MAX && self.expires_by_timestamps(record.topic));
         if needs_header && self.is_internal(record.topic) {
             let headers = [record.headers, &[carried_time::header(timestamp)]].concat();
             let record = BorrowedRecord {
@@ -274,6 +275,16 @@ impl Writer {
             record.timestamp = None;
         }
         self.producer.send_borrowed(now, record);
+    }
+
+    /// Tells whether `topic` is a changelog that retention would empty while old windows are still
+    /// open. Without watermarks Java's instances may restore it, and they read no header.
+    fn expires_by_timestamps(&self, topic: &Str) -> bool {
+        let mut stores = self.plan.topology.stores.iter().zip(&self.plan.changelogs);
+        self.plan.settings.has_watermarks
+            && stores.any(|(store, changelog)| {
+                store.layout.retention_ms().is_some() && changelog.as_ref() == Some(topic)
+            })
     }
 
     /// Returns whether `topic` is one of the application's repartition or changelog topics.
@@ -380,14 +391,19 @@ fn classify_delivery_error(subject: &str, error: &DeliveryError) -> ThreadError 
                 refused_request_error(subject, code)
             ))
             .into(),
-        DeliveryError::Refused(
-            code @ (E::MessageTooLarge
-            | E::RecordListTooLarge
-            | E::InvalidRecord
-            | E::InvalidTopicException),
-        ) => ErrorKind::Production
-            .because(refused_request_error(subject, code))
-            .into(),
+        DeliveryError::Refused(code @ (E::MessageTooLarge | E::RecordListTooLarge)) => {
+            ErrorKind::Production
+                .because(format!(
+                    "{} Raise the topic's max.message.bytes",
+                    refused_request_error(subject, code)
+                ))
+                .into()
+        }
+        DeliveryError::Refused(code @ (E::InvalidRecord | E::InvalidTopicException)) => {
+            ErrorKind::Production
+                .because(refused_request_error(subject, code))
+                .into()
+        }
         DeliveryError::Refused(
             code @ (E::TopicAuthorizationFailed
             | E::GroupAuthorizationFailed

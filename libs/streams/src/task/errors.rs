@@ -34,9 +34,8 @@ impl Task {
         self.skipped.push(error);
     }
 
-    /// Reports and counts the current record as late for a stream-table join. It may have been
-    /// joined with a different version of the table's row than was valid at its timestamp.
-    pub(crate) fn report_late_for_table(&mut self, error: Error) {
+    /// Reports and counts the current record as late for a join, although it has been joined.
+    pub(crate) fn report_late_join(&mut self, error: Error) {
         self.counts.late_records += 1;
         self.has_new_metadata = true;
         self.skipped.push(self.with_record_position(error));

@@ -9,6 +9,10 @@
 //! events that are out of order in their own partition. By default such an event meets a later
 //! row, and is reported.
 //!
+//! A table may have a backlog: its changes up to the creation of the query. Those are read ahead,
+//! and their replaced rows stay. An event that is older than its key's first row of the backlog
+//! meets the row at the backlog's end, so a table that was loaded after the events matches them.
+//!
 //! An entry's key is `PREFIX`, the length and the bytes of the table's key, and the time of the
 //! change. Its value is the replaced row, or empty if there was none. An empty entry under the
 //! time `OLDEST` has the timestamp of a key's oldest version, if nothing is known before that.
@@ -50,7 +54,7 @@ impl Task {
         key: &impl Serde,
         time: i64,
     ) -> Result<Option<Option<V>>> {
-        if self.history_cutoff(id).is_none() {
+        if self.history_cutoff(id).is_none() && self.backlog_end_ms(id).is_none() {
             return Ok(None);
         }
 
@@ -78,9 +82,74 @@ impl Task {
         Ok(oldest.is_some_and(|entry| entry.timestamp() > self.timestamp))
     }
 
+    /// Returns the time at which the backlog of the table in the store `id` ends, if it has one.
+    pub(crate) fn backlog_end_ms(&self, id: StoreId) -> Option<i64> {
+        let (node, _) = self.plan.topology.stores[id].table?;
+        let end_ms = self.plan.topology.nodes[node].timing.backlog_end_ms?;
+        self.plan.settings.has_watermarks.then_some(end_ms)
+    }
+
+    /// Tells whether the first row of `key` came after the record being processed, and by `end_ms`.
+    pub(crate) fn precedes_backlog_row(
+        &self,
+        id: StoreId,
+        key: &impl Serde,
+        end_ms: i64,
+    ) -> Result<bool> {
+        let store = &self.stores[&id];
+        let key = bytes_of(key)?;
+        let first = match store.get(&entry_key(&key, OLDEST), ReadDepth::Pending)? {
+            Some(oldest) => Some(oldest),
+            None => store.get(&key, ReadDepth::Cache)?,
+        };
+        Ok(first.is_some_and(|first| (self.timestamp + 1..=end_ms).contains(&first.timestamp())))
+    }
+
+    /// Saves the row of a table's backlog that the current record is about to replace. A key's
+    /// first row costs no entry until then.
+    fn keep_backlog_row(&mut self, id: StoreId, key: &[u8]) -> Result {
+        let store = &self.stores[&id];
+        let time = self.timestamp;
+        let oldest_key = entry_key(key, OLDEST);
+        let has_oldest = store.get(&oldest_key, ReadDepth::Pending)?.is_some();
+        let old = store.get(key, ReadDepth::Cache)?;
+        let mut entries = Vec::new();
+        match &old {
+            None if !has_oldest => return Ok(()),
+            Some(old) if !has_oldest => {
+                entries.push((oldest_key, old.timestamp().to_be_bytes().to_vec()));
+            }
+            _ => {}
+        }
+
+        // Of several changes at one time, the first has replaced the row that events meet.
+        let change_key = entry_key(key, time);
+        if old.as_ref().is_none_or(|old| old.timestamp() < time)
+            && store.get(&change_key, ReadDepth::Pending)?.is_none()
+        {
+            let old_value = old.as_ref().map(TimestampedValue::value);
+            let row = [&time.to_be_bytes()[..], old_value.unwrap_or_default()].concat();
+            entries.push((change_key, row));
+        }
+
+        for (key, row) in entries {
+            self.put_and_log(
+                id,
+                &key,
+                Some(TimestampedValue(&row[..])),
+                time,
+                Headers::new(),
+            );
+        }
+        Ok(())
+    }
+
     /// Saves the table row that the current record is about to replace, if a delayed event may
     /// still have to be joined with it.
     pub(super) fn keep_replaced_row(&mut self, id: StoreId, key: &[u8]) -> Result {
+        if self.backlog_end_ms(id) >= Some(self.timestamp) {
+            return self.keep_backlog_row(id, key);
+        }
         let Some(from) = self.history_cutoff(id) else {
             return Ok(());
         };
@@ -169,6 +238,7 @@ impl Task {
             && settings.has_watermarks
             && !settings.joins_current_rows
             && since > self.timestamp
+            && self.backlog_end_ms(id) < Some(since)
             && self
                 .history_cutoff(id)
                 .is_none_or(|from| self.timestamp < from)
@@ -195,7 +265,7 @@ impl Task {
         self.notes::<Sweep>(id).after = last.map(|(key, _)| key.clone());
 
         for (key, time) in &times {
-            if *time <= from && key.starts_with(PREFIX) {
+            if *time <= from && self.backlog_end_ms(id) < Some(*time) && key.starts_with(PREFIX) {
                 self.put_and_log(id, key, None, self.timestamp, Headers::new());
             }
         }

@@ -200,7 +200,10 @@ impl Task {
         let is_future = has_time && self.is_future(record.timestamp);
         match &mut self.inputs.queues[queue].lanes {
             // A row without a time comes before every event that waits for its table.
-            Some(lanes) if lanes.timing.is_read_ahead(&self.plan.settings) => {
+            Some(lanes)
+                if lanes.timing.is_read_ahead(&self.plan.settings)
+                    || lanes.timing.is_of_backlog(record.timestamp) =>
+            {
                 lanes.push(record, None, false);
             }
             Some(lanes) => {

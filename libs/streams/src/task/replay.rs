@@ -11,7 +11,7 @@ use super::Task;
 /// output that it has already written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReplayState {
-    /// The task has no tables, or the application has asked for exactly-once.
+    /// The task has no tables, or the application runs exactly once.
     Untracked,
     Stopped,
     /// The mark is being committed.
@@ -28,8 +28,7 @@ impl ReplayState {
     /// which indicates a crash.
     pub(crate) fn first(task: &Task, is_marked: bool) -> Self {
         let plan = &task.plan;
-        // Unless the application has asked for transactions, its readers may see aborted output.
-        let may_repeat = !plan.settings.is_exactly_once || plan.without_transactions.is_some();
+        let may_repeat = !plan.settings.is_exactly_once;
         let has_tables = task
             .flush_order
             .iter()

@@ -210,6 +210,17 @@ impl Task {
         self.node_times.get(&node).copied().unwrap_or(-1)
     }
 
+    /// Returns the stream time by which a node's windows close and expire: −1 while they are kept
+    /// open.
+    pub(crate) fn closing_time(&self, node: NodeId) -> i64 {
+        let timing = self.plan.topology.nodes[node].timing;
+        if self.wall_clock < timing.open_until_ms {
+            -1
+        } else {
+            self.node_time(timing.clock.unwrap_or(node))
+        }
+    }
+
     /// Returns the oldest timestamp that `holder`, a processor node that delays records, may still
     /// emit. That is the node's stream time minus its delay.
     fn output_time_of(&self, holder: &DelayingNode) -> i64 {
@@ -241,10 +252,13 @@ impl Task {
     /// stream time among the windowed processor nodes that use the store, or `None` if none of them
     /// has one.
     pub(crate) fn store_time(&self, store: StoreId) -> Option<i64> {
-        self.plan.store_clocks[store]
-            .iter()
-            .filter_map(|node| self.node_times.get(node).copied())
-            .max()
+        let time_of = |node: &NodeId| {
+            let timing = self.plan.topology.nodes[*node].timing;
+            let has_time = self.node_times.contains_key(&timing.clock.unwrap_or(*node));
+            (has_time || timing.open_until_ms > 0).then(|| self.closing_time(*node))
+        };
+        let nodes = self.plan.windowed_users[store].iter();
+        nodes.filter_map(time_of).max()
     }
 
     /// Closes the windows of all the task's nodes as if a record with the timestamp `time` had

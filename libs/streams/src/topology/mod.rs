@@ -40,13 +40,8 @@ pub struct Topology {
     pub(crate) upstream: Vec<Stage>,
     /// The sinks' topics that hold tables.
     pub(crate) table_topics: Vec<String>,
-    /// Whether a replay cannot repair the output, so that it must be written atomically with the
-    /// stores. A table that is grouped or joined by a foreign key sends differences to its store.
-    pub(crate) needs_transactions: bool,
     /// Whether the application only fills stores, so that the changes of its tables reach no one.
     pub(crate) only_fills_stores: bool,
-    /// The buffers of `until_time_limit`, which may hold a deletion until after a replay.
-    pub(crate) delaying_stores: Vec<StoreId>,
     mistakes: Vec<String>,
 }
 

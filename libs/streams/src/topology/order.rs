@@ -25,11 +25,16 @@ use crate::{Lookahead, StoreBuilder};
 pub(crate) struct Timing {
     /// The grace period of the node's windows, or `None` if it has no windows.
     pub grace_ms: Option<i64>,
+    /// The wall-clock time before which none of its windows closes or expires.
+    pub open_until_ms: i64,
     /// Whether the node looks records up in a table, which must be as of each record's timestamp.
     pub looks_up: bool,
     /// Whether the node keeps a table that another application writes. Its changes are in no order
     /// across keys, and a cache may have dropped a row's first versions.
     pub is_derived_table: bool,
+    /// If the node keeps a table, the time of the last change that belongs to its backlog. Older
+    /// events meet that backlog's rows, so it is read ahead.
+    pub backlog_end_ms: Option<i64>,
     /// Whether each record replaces its key's row, so that only the last one counts.
     pub replaces_rows: bool,
     /// Whether the node emits when a window closes. It is then punctuated when only the watermark
@@ -106,6 +111,11 @@ impl Timing {
     /// record is processed, instead of being interleaved by timestamp.
     pub(crate) fn is_read_ahead(self, settings: &Settings) -> bool {
         !self.is_of_events() && (self.is_derived_table || settings.joins_current_rows)
+    }
+
+    /// Tells whether a change of this table at `time` belongs to the backlog that is read ahead.
+    pub(crate) fn is_of_backlog(self, time: i64) -> bool {
+        self.backlog_end_ms.is_some_and(|end_ms| time <= end_ms)
     }
 
     /// Builds a detector of timestamps that jump too far ahead, as when a producer's clock is fast.
@@ -240,7 +250,10 @@ fn needs_own_watermarks(plan: &Plan, subtopology: &Subtopology) -> bool {
         .iter()
         .map(|node| plan.topology.nodes[*node].timing);
     timings.any(|timing| {
-        timing.grace_ms.is_some() || timing.is_derived_table || timing.looks_up && waits_for_rows
+        timing.grace_ms.is_some()
+            || timing.is_derived_table
+            || timing.backlog_end_ms.is_some()
+            || timing.looks_up && waits_for_rows
     })
 }
 
@@ -329,6 +342,7 @@ fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
         grace_ms: all().filter_map(|timing| timing.grace_ms).min(),
         looks_up: all().any(|timing| timing.looks_up),
         is_derived_table: all().any(|timing| timing.is_derived_table),
+        backlog_end_ms: all().find_map(|timing| timing.backlog_end_ms),
         emits_on_close: all().any(|timing| timing.emits_on_close),
         keeps_order: all().any(|timing| timing.keeps_order),
         orders_only_backlog: all().any(|timing| timing.orders_only_backlog),

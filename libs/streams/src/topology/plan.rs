@@ -29,13 +29,10 @@ pub(crate) struct Plan {
     pub changelogs: Vec<Option<Str>>,
     /// The repartition topics, each with its partition count if that is fixed.
     pub repartition_topics: BTreeMap<Str, Option<i32>>,
-    /// The nodes whose stream times close the windows of each store.
-    pub store_clocks: Vec<Vec<NodeId>>,
+    /// The nodes with windows that use each store. Their stream times close its windows.
+    pub windowed_users: Vec<Vec<NodeId>>,
     pub offsets_topic: Option<Str>,
     pub order: TimeOrdering,
-    /// The plan as it was configured, if this one uses transactions only because the topology needs
-    /// them.
-    pub without_transactions: Option<Arc<Self>>,
 }
 
 /// A connected part of a Streams topology, with its nodes, state stores and source topics. Each
@@ -56,32 +53,10 @@ pub(crate) struct Global {
 }
 
 impl Plan {
-    /// Builds a topology's execution plan under `config`. If the topology needs transactions, they
-    /// are enabled even though exactly-once is not configured.
-    pub(crate) fn new(topology: Topology, config: &StreamsConfig) -> Result<Arc<Self>> {
-        let invalid = |sentence: String| ErrorKind::Config.because(sentence);
-        let settings = Settings::read(&config.0).map_err(invalid)?;
-        let configured = Self::build(topology, settings, None)?;
-        if configured.settings.is_exactly_once || !configured.topology.needs_transactions {
-            return Ok(configured);
-        }
-
-        let topology = configured.topology.clone();
-        Self::build(
-            topology,
-            Settings::with_transactions(&config.0).map_err(invalid)?,
-            Some(configured),
-        )
-    }
-
-    /// Validates a topology, splits it into subtopologies and names its internal topics. If
-    /// transactions were enabled automatically for this topology, `without_transactions` is the
-    /// plan to fall back to, with the user's original settings.
-    fn build(
-        mut topology: Topology,
-        settings: Settings,
-        without_transactions: Option<Arc<Self>>,
-    ) -> Result<Arc<Self>> {
+    /// Validates a topology, splits it into subtopologies and names its internal topics.
+    pub(crate) fn new(mut topology: Topology, config: &StreamsConfig) -> Result<Arc<Self>> {
+        let settings =
+            Settings::read(&config.0).map_err(|sentence| ErrorKind::Config.because(sentence))?;
         let empty = topology.nodes.is_empty().then_some("It has no source.");
         if let Some(mistake) = topology.mistakes.first().map(String::as_str).or(empty) {
             return Err(ErrorKind::Topology.because(mistake).at("Invalid topology"));
@@ -100,7 +75,7 @@ impl Plan {
                 .is_logged
                 .then(|| own(&format!("{}-changelog", store.name)))
         });
-        let mut store_clocks = vec![Vec::new(); topology.stores.len()];
+        let mut windowed_users = vec![Vec::new(); topology.stores.len()];
 
         for (id, node) in topology
             .nodes
@@ -110,11 +85,11 @@ impl Plan {
         {
             node.stores
                 .iter()
-                .for_each(|store| store_clocks[*store].push(node.timing.clock.unwrap_or(id)));
+                .for_each(|store| windowed_users[*store].push(id));
         }
 
         let mut plan = Self {
-            store_clocks,
+            windowed_users,
             offsets_topic: settings
                 .has_offsets_topic
                 .then(|| offsets_topic::name(&settings.application_id).into()),
@@ -128,7 +103,6 @@ impl Plan {
             subtopologies: BTreeMap::new(),
             globals: Vec::new(),
             order: TimeOrdering::default(),
-            without_transactions,
             topology,
             settings,
         };
@@ -155,29 +129,7 @@ impl Plan {
         }
 
         plan.order = TimeOrdering::of(&plan);
-        let merges_sessions = plan
-            .subtopologies
-            .values()
-            .any(|subtopology| plan.merges_sessions(subtopology));
-        plan.topology.needs_transactions |= merges_sessions;
         Ok(Arc::new(plan))
-    }
-
-    /// Tells whether a subtopology builds session windows from several inputs and emits them before
-    /// they close. Reprocessing may interleave those inputs differently, and so form different
-    /// sessions. A session emitted earlier may then remain in the output, without being updated or
-    /// deleted.
-    fn merges_sessions(&self, subtopology: &Subtopology) -> bool {
-        let mut stores = subtopology
-            .stores
-            .iter()
-            .map(|id| &self.topology.stores[*id]);
-        let has_lanes = |topic: &Str| self.order.writers.contains_key(topic);
-        (subtopology.sources.len() > 1 || subtopology.sources.keys().any(has_lanes))
-            && self.holders(subtopology).next().is_none()
-            && stores.any(|store| {
-                store.table.is_some() && matches!(store.layout, Layout::Session { .. })
-            })
     }
 
     /// Returns a topic's name in the cluster: a repartition topic gets the application id as
@@ -402,48 +354,5 @@ impl Plan {
 fn push_unique<T: PartialEq>(list: &mut Vec<T>, element: T) {
     if !list.contains(&element) {
         list.push(element);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::{SessionWindows, StreamsBuilder, Suppressed};
-
-    fn has_transactions(builder: &StreamsBuilder) -> bool {
-        Plan::new(builder.build(), &StreamsConfig::new("app", "unused:1"))
-            .unwrap()
-            .settings
-            .is_exactly_once
-    }
-
-    #[test]
-    fn a_filter_behind_a_time_limit_gets_transactions() {
-        let builder = StreamsBuilder::new();
-        let table = builder
-            .table::<i32, i32>("a")
-            .suppress(Suppressed::until_time_limit(Duration::from_secs(1)));
-        table.filter(|_, value| *value > 0).to_stream().to("out");
-        assert!(has_transactions(&builder));
-    }
-
-    #[test]
-    fn only_sessions_of_several_inputs_get_transactions() {
-        for is_merged in [false, true] {
-            let builder = StreamsBuilder::new();
-            let [first, second] = ["a", "b"].map(|topic| builder.stream::<i32, i32>(topic));
-            let events = if is_merged {
-                first.merge(&second)
-            } else {
-                first
-            };
-            events
-                .group_by_key()
-                .windowed_by(SessionWindows::of_inactivity_gap(Duration::from_secs(1)))
-                .count();
-            assert_eq!(has_transactions(&builder), is_merged);
-        }
     }
 }

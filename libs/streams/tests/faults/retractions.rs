@@ -1,4 +1,4 @@
-//! Tables whose rows are taken back, with the default guarantee.
+//! Tables whose rows are taken back.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Producer, ProducerConfig, ProducerRecord, SessionConfig, Target};
-use ottla_node::config::BrokerConfig;
+use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -17,7 +17,6 @@ use ottla_protocol::messages::{
     DeleteGroupsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::{Request, Uuid};
-use ottla_record::Compressors;
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
@@ -29,10 +28,12 @@ type Table = KTable<i32, i64>;
 
 /// The settings with which every change is emitted long before its commit.
 const UNCOMMITTED: &[(&str, &str)] = &[
+    AT_LEAST_ONCE,
     ("commit.interval.ms", "600000"),
     ("statestore.cache.max.bytes", "0"),
 ];
-const CACHED: &[(&str, &str)] = &[("commit.interval.ms", "1000"), ("max.block.ms", "5000")];
+const CACHED: &[(&str, &str)] = &[AT_LEAST_ONCE, ("commit.interval.ms", "1000")];
+const AT_LEAST_ONCE: (&str, &str) = ("processing.guarantee", "at_least_once");
 const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
 
 /// A broker, and an application that makes one table of the tables `left` and `right`.
@@ -242,38 +243,47 @@ fn a_grouped_table_subtracts_no_row_twice() {
     site.write(0..10, Some(1));
     site.start(CACHED);
     site.stop();
-    site.start(UNCOMMITTED);
+    site.start(&UNCOMMITTED[1..]);
     site.write(0..1, Some(2));
     site.write(1..4, Some(2));
     site.kill();
-    assert_eq!(site.start(CACHED), "");
+    assert_eq!(site.start(&[]), "");
     assert_eq!(site.rows(), [(1, 6), (2, 4)]);
 }
 
 #[test]
-fn a_grouped_table_runs_on_a_cluster_without_transactions() {
-    let obstacles: [fn(&mut BrokerConfig); 2] = [
-        |broker| broker.transaction_max_timeout_ms = 1,
-        |broker| broker.transaction_state_log_replication_factor = 3,
-    ];
-    for obstacle in obstacles {
-        let mut site = Site::new(counted, obstacle);
-        site.write(0..10, Some(1));
-        assert_eq!(site.start(CACHED), "");
-        assert_eq!(site.rows(), [(1, 10)]);
-    }
+fn a_lone_broker_has_transactions_without_a_setting() {
+    let mut site = Site::new(counted, |broker| {
+        broker.transaction_state_log_replication_factor = 3;
+        broker.transaction_state_log_min_isr = 2;
+    });
+    site.write(0..10, Some(1));
+    assert_eq!(site.start(&[]), "");
+    assert_eq!(site.rows(), [(1, 10)]);
 }
 
 #[test]
-fn after_a_crash_without_transactions_a_grouped_table_goes_on() {
-    let mut site = Site::new(counted, |broker| broker.transaction_max_timeout_ms = 5_000);
-    site.start(UNCOMMITTED);
+fn an_application_stops_if_the_cluster_has_no_transaction_log() {
+    let mut site = Site::new(counted, |broker| {
+        let key = "transaction.state.log.replication.factor".to_owned();
+        let setting = Setting {
+            value: "3".to_owned(),
+            origin: Origin::Override,
+        };
+        let written = BrokerConfig::resolve([(key, setting)], true).unwrap();
+        broker.settings = written.config.settings;
+        broker.transaction_state_log_replication_factor = 3;
+    });
     site.write(0..10, Some(1));
-    site.kill();
-    site.write(10..12, Some(2));
-    // The broker has refused the default timeout, and grants this one.
-    assert_eq!(site.start(&[("transaction.timeout.ms", "5000")]), "");
-    assert!(site.rows().contains(&(2, 2)), "{:?}", site.rows());
+    site.start(&[]);
+    site.pass(10_000);
+    let outcome = site.instance.as_ref().unwrap().1.borrow().outcome();
+    let error = outcome.expect("it has stopped").unwrap_err().to_string();
+    assert!(
+        error.contains("transaction.state.log.replication.factor"),
+        "{error}"
+    );
+    assert_eq!(site.rows(), []);
 }
 
 fn filtered(table: &Table, _: &Table) -> Table {
@@ -466,18 +476,4 @@ fn a_table_without_offsets_goes_on_if_its_topic_is_the_same() {
     site.write(1..2, Some(2));
     assert!(site.start(CACHED).contains("left-0 has lost its offset"));
     assert_eq!(site.rows(), [(0, 1), (1, 2)]);
-}
-
-#[test]
-fn the_writes_of_a_tick_that_outlasts_the_lease_are_held_back() {
-    let mut site = Site::new(filtered, |_| {});
-    site.start(UNCOMMITTED);
-    site.write(0..10, Some(1));
-    let now = site.world.now();
-    let mut thread = site.instance.as_ref().unwrap().1.borrow_mut();
-    // The last commit begins to write the changelogs.
-    thread.close();
-    thread.tick(now, &Compressors::default());
-    thread.take_effects_at(now.monotonic.plus_ms(60_000));
-    assert!(!thread.take_effects_at(now.monotonic).is_empty());
 }

@@ -32,12 +32,13 @@ fn a_task_stays_active_while_its_new_instance_warms_up() {
 
 #[test]
 fn a_task_with_little_state_moves_at_once() {
-    let (steps, restored) = second_joins(KEYS);
+    // The changelog has an offset for each key, and one for a transaction's marker.
+    let (steps, restored) = second_joins(KEYS + 1);
     assert_eq!(
         (steps, restored),
         (
             vec![(2, None), (1, None), (1, Some(Role::Active))],
-            KEYS.into()
+            i64::from(KEYS) + 1
         )
     );
 }

@@ -8,6 +8,7 @@ use ottla_protocol::Str;
 
 use super::outbox::{Outbox, SentBatch, UnsavedOffsets};
 use super::preparation::transactional_id;
+use super::source::skips_records;
 use super::{Lifecycle, RunContext};
 use crate::clients::{ClientRole, delivery_error, setting_error, transaction_error};
 use crate::source_offsets::SourceOffsets;
@@ -30,6 +31,7 @@ pub(super) struct ExactlyOnceSource {
     ending: Option<(Boundary, Vec<SourceOffset>)>,
     /// The first delivery failure in the current transaction.
     failure: Option<Error>,
+    skips_records: bool,
     is_broken: bool,
 }
 
@@ -94,6 +96,7 @@ impl ExactlyOnceSource {
             released: Vec::new(),
             ending: None,
             failure: None,
+            skips_records: skips_records(config),
             is_broken: false,
         })
     }
@@ -142,12 +145,17 @@ impl ExactlyOnceSource {
     fn advance(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
         self.outbox
             .process_deliveries(scope.io.monotonic_now(), |delivery| {
-                let error = delivery
-                    .outcome
-                    .as_ref()
-                    .err()
-                    .map(|error| delivery_error(&delivery.topic, error));
-                self.failure = self.failure.take().or(error);
+                let Err(cause) = &delivery.outcome else {
+                    return true;
+                };
+                let error = delivery_error(&delivery.topic, cause);
+                if self.skips_records && cause.is_of_record() {
+                    let count = delivery.ids.len();
+                    scope.counters.skipped += count as u64;
+                    tracing::error!("{} skips {count} records: {error}", scope.job.title());
+                } else {
+                    self.failure.get_or_insert(error);
+                }
                 true
             });
 
@@ -249,7 +257,7 @@ impl ExactlyOnceSource {
         }
 
         let offsets = self.unsaved.take();
-        for entry in self.offsets.entries(&offsets) {
+        for entry in self.offsets.topic_entries(&offsets) {
             producer.send(scope.io.now, entry.record(&self.offsets_topic));
         }
         producer.commit_transaction();

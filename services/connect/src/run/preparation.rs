@@ -11,6 +11,7 @@ use ottla_connect_api::host::{self, Command, Start};
 use ottla_connect_api::{ConnectorKind, Error, Result};
 
 use super::outbox::Outbox;
+use super::source::skips_records;
 use super::{ExactlyOnceSource, Phase, RunConfig, RunContext, Sink, Source, TaskConfigPublisher};
 use crate::clients::{ClientRole, setting_error, transaction_error};
 use crate::io::Client;
@@ -22,6 +23,8 @@ use crate::topics::{NewTopic, TopicCreation};
 /// The backoff between fencing requests. The task fails after `FENCING_ATTEMPTS_MAX` of them.
 const FENCING_BACKOFF_MS: i64 = 250;
 const FENCING_ATTEMPTS_MAX: u32 = 20;
+/// A task fails if its cluster has no transaction coordinator for this long. It is then restarted.
+const COORDINATOR_MS: i64 = 20_000;
 
 /// The state of a connector or task that is being set up, before its plugin starts.
 #[derive(Clone)]
@@ -43,7 +46,10 @@ enum Step {
         attempts: u32,
         not_before: Instant,
     },
-    GettingEpoch,
+    /// Saves the id of a standalone worker's offset file, before any transaction bears it.
+    SavingFileId(Ticket),
+    /// Waits for the transactional producer until this time.
+    GettingEpoch(Instant),
     /// Rereads the config topic: newer tasks may have started before the producer got its epoch.
     ReadingConfig(Ticket),
     ReadingOffsets(SourceOffsets),
@@ -114,7 +120,12 @@ impl Preparation {
                 let is_fenced = poll_fencing(scope, is_asking, attempts, not_before)?;
                 is_fenced.then(|| self.make_producer(scope)).transpose()?
             }
-            Step::GettingEpoch => {
+            Step::SavingFileId(ticket) => scope
+                .stores
+                .is_done(ticket)?
+                .then(|| self.make_producer(scope))
+                .transpose()?,
+            Step::GettingEpoch(deadline) => {
                 match self
                     .producer
                     .as_ref()
@@ -122,6 +133,14 @@ impl Preparation {
                 {
                     Some(TransactionStatus::Failed(error)) => {
                         return Err(transaction_error(&transactional_id(scope), error));
+                    }
+                    Some(TransactionStatus::Busy) if scope.io.is_due(*deadline) => {
+                        return Err(Error::failed(
+                            "The cluster has no transaction coordinator. With fewer than three brokers, \
+                             lower their transaction.state.log.replication.factor and \
+                             transaction.state.log.min.isr. Or set the worker's \
+                             exactly.once.source.support=disabled, with which a crash can repeat records.",
+                        ));
                     }
                     Some(TransactionStatus::Busy) => None,
                     _ => Some(Step::ReadingConfig(
@@ -148,9 +167,17 @@ impl Preparation {
     fn step_after_topic_creation(&self, scope: &mut RunContext<'_>) -> Result<Step> {
         match self.plan.kind {
             ConnectorKind::Sink => Ok(Step::Done(None)),
-            ConnectorKind::Source
-                if scope.job.task.is_some() && scope.settings.exactly_once_group().is_some() =>
-            {
+            ConnectorKind::Source if scope.job.task.is_some() && self.plan.is_exactly_once => {
+                if scope.settings.cluster.is_none() {
+                    let entry = scope
+                        .stores
+                        .state
+                        .offsets
+                        .file_id_entry(scope.io.rng.uuid());
+                    return Ok(Step::SavingFileId(
+                        scope.stores.write_offsets(scope.io, vec![entry]),
+                    ));
+                }
                 Ok(Step::Fencing {
                     is_asking: false,
                     attempts: 0,
@@ -165,7 +192,7 @@ impl Preparation {
     /// waits for the producer to get its epoch.
     fn make_producer(&mut self, scope: &mut RunContext<'_>) -> Result<Step> {
         self.producer = Some(self.new_producer(scope, Some(&transactional_id(scope)))?);
-        Ok(Step::GettingEpoch)
+        Ok(Step::GettingEpoch(scope.io.after_ms(COORDINATOR_MS)))
     }
 
     /// Creates the Kafka producer of the task that is being prepared, with its connector's producer
@@ -179,13 +206,16 @@ impl Preparation {
         let keys = scope
             .settings
             .client_settings(ClientRole::Producer, &self.plan.config);
-        let offsets_topic = offsets_topic(scope.settings, &self.plan.config).map(Into::into);
+        let offsets_topic =
+            offsets_topic(scope.settings, &self.plan.config, self.plan.is_exactly_once)
+                .map(Into::into);
         keys.source_producer(
             scope.io,
             scope.id,
             &client_id,
             transactional_id,
             offsets_topic,
+            skips_records(&self.plan.config),
         )
         .map_err(setting_error)
     }
@@ -197,8 +227,10 @@ impl Preparation {
             scope.io,
             scope.id,
             scope.settings,
+            scope.stores,
             &scope.job.connector,
             &self.plan.config,
+            self.plan.is_exactly_once,
         )
         .map(Step::ReadingOffsets)
     }
@@ -253,13 +285,16 @@ impl Preparation {
     }
 }
 
-/// Returns the task's `transactional.id`: `GROUP-CONNECTOR-TASK`.
+/// Returns the task's `transactional.id`: `GROUP-CONNECTOR-TASK`. A standalone worker has the id of
+/// its offset file in place of a group.
 pub(super) fn transactional_id(scope: &RunContext<'_>) -> String {
-    format!(
-        "{}-{}",
-        scope.settings.exactly_once_group().unwrap_or_default(),
-        scope.job
-    )
+    match &scope.settings.cluster {
+        Some(cluster) => format!("{}-{}", cluster.group_id, scope.job),
+        None => {
+            let id = scope.stores.state.offsets.file_id().unwrap_or_default();
+            format!("_ottla-connect-{id}-{}", scope.job)
+        }
+    }
 }
 
 /// Asks the Connect leader to fence the transactional producers of the connector's earlier tasks.

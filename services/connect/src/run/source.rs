@@ -29,16 +29,13 @@ impl Source {
     /// Creates the worker's state for a running source task, which produces its records through
     /// `outbox` and saves its source offsets.
     pub(super) fn new(outbox: Outbox, offsets: SourceOffsets, config: &Properties) -> Self {
-        let skips_records = config
-            .get("errors.tolerance")
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("all"));
         Self {
             outbox,
             offsets,
             unsaved: UnsavedOffsets::default(),
             saving: None,
             next_save: Instant(0),
-            skips_records,
+            skips_records: skips_records(config),
             is_broken: false,
         }
     }
@@ -140,4 +137,11 @@ impl Source {
         }
         Ok(())
     }
+}
+
+/// Tells whether a source skips the records that a broker refuses (`errors.tolerance=all`).
+pub(super) fn skips_records(config: &Properties) -> bool {
+    config
+        .get("errors.tolerance")
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("all"))
 }

@@ -74,8 +74,11 @@ impl InternalTopics {
             sent_status: None,
             names: cluster.topics.each_ref().map(|topic| topic.name.clone()),
             keys,
-            fenced_group: (cluster.exactly_once != ExactlyOnce::Disabled)
-                .then(|| cluster.group_id.clone()),
+            fenced_group: matches!(
+                cluster.exactly_once,
+                ExactlyOnce::Preparing | ExactlyOnce::Enabled
+            )
+            .then(|| cluster.group_id.clone()),
             is_leading: false,
             leader_writer: None,
             config: ConfigStep::Settled,

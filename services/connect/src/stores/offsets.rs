@@ -10,8 +10,12 @@ use bytes::Bytes;
 use ottla_connect_api::{Fields, SourceOffset};
 use ottla_formats::java::{sort_as_hash_map, string_hash};
 use ottla_formats::json::{Json, Writer};
+use ottla_protocol::Uuid;
 
 use super::Entry;
+
+/// The key of the random id by which an offset file names its worker in the cluster.
+const FILE_ID: &str = "ottla.file.id.v1";
 
 /// The stored source offsets of all connectors, held in memory.
 #[derive(Clone, Debug, Default)]
@@ -58,6 +62,22 @@ impl OffsetStore {
             (Err(_), None) => {
                 self.foreign.remove(&key);
             }
+        }
+    }
+
+    /// Returns the id of a standalone worker's offset file, once it has one.
+    pub(crate) fn file_id(&self) -> Option<&str> {
+        str::from_utf8(self.foreign.get(FILE_ID.as_bytes())?).ok()
+    }
+
+    /// Returns the entry that gives the offset file the id `new`, unless it has one.
+    pub(crate) fn file_id_entry(&self, new: Uuid) -> Entry {
+        let id = self
+            .file_id()
+            .map_or_else(|| new.to_string(), str::to_owned);
+        Entry {
+            key: FILE_ID.into(),
+            value: Some(id.into()),
         }
     }
 

@@ -16,6 +16,7 @@ use crate::io::Io;
 use crate::job::Job;
 use crate::passwords::Secrets;
 use crate::run::{Counters, Run, RunConfig, RunContext};
+use crate::settings::ExactlyOnce;
 use crate::stores::Stores;
 use crate::stores::config::{ConfigStore, RestartOptions, TargetState};
 use crate::stores::status::{self, State, Status};
@@ -38,6 +39,8 @@ pub(super) struct Jobs {
     seen: Option<(i64, u64, bool, bool)>,
     /// The config offset, status change count and slot count at the last `delete_stale_statuses`.
     swept: Option<(i64, u64, usize)>,
+    /// The guarantee with which the runs have started.
+    exactly_once: Option<ExactlyOnce>,
 }
 
 /// The state of a connector or task that is assigned to this worker, or still runs here.
@@ -50,6 +53,8 @@ pub(super) struct JobSlot {
     version: i64,
     /// The run was told to stop, so a failure while it stops does not count.
     is_dismissed: bool,
+    /// Whether the run's guarantee depends on what the other workers can.
+    follows_group: bool,
     pub(super) is_restarting: bool,
     failure: Option<Failure>,
     failures_in_a_row: u32,
@@ -110,6 +115,14 @@ impl Worker {
     /// configuration and the assignment, and reports their status.
     pub(super) fn tick_jobs(&mut self) {
         self.update_desired_jobs();
+        let exactly_once = self.exactly_once();
+        if self.jobs.exactly_once.replace(exactly_once) != Some(exactly_once) {
+            let slots = self.jobs.slots.values_mut();
+            slots
+                .filter(|slot| slot.follows_group && slot.run.is_some())
+                .for_each(JobSlot::restart);
+        }
+
         let config = &self.stores.state.config;
         let may_start = self
             .group
@@ -149,6 +162,7 @@ impl Worker {
                     &self.stores.state.config,
                     &self.catalogue,
                     &*self.surroundings,
+                    exactly_once,
                 );
             }
 
@@ -162,6 +176,15 @@ impl Worker {
             slot.wanted.is_some() || slot.run.is_some()
         });
         self.delete_stale_statuses();
+    }
+
+    /// Returns the guarantee of sources. The default waits for all workers of a group, since one
+    /// without transactions would read the offsets of aborted ones.
+    pub(super) fn exactly_once(&self) -> ExactlyOnce {
+        match (self.settings.exactly_once, &self.group) {
+            (ExactlyOnce::Auto, Some(group)) if !group.has_transactions => ExactlyOnce::Disabled,
+            (exactly_once, _) => exactly_once,
+        }
     }
 
     /// Recomputes which connectors and tasks this worker should run, with each one's configuration
@@ -350,6 +373,7 @@ impl JobSlot {
         config: &ConfigStore,
         catalogue: &Catalogue,
         surroundings: &dyn Surroundings,
+        exactly_once: ExactlyOnce,
     ) {
         let Some(stored) = config
             .connectors
@@ -359,23 +383,28 @@ impl JobSlot {
             return;
         };
 
-        let plan = || -> Result<RunConfig> {
+        let plan = || -> Result<(RunConfig, bool)> {
             let task_config = config
                 .task_config(job)
                 .map(|task| expand(surroundings, task))
                 .transpose()?;
             let config = expand(surroundings, &stored)?;
-            Ok(RunConfig {
-                kind: catalogue.connector(&config)?.kind(),
+            let connector = catalogue.connector(&config)?;
+            let follows_group = job.task.is_some() && connector.is_exactly_once_by_default(&config);
+            let plan = RunConfig {
+                kind: connector.kind(),
+                is_exactly_once: exactly_once.applies_to(&**connector, &config),
                 stored,
                 config,
                 task_config,
-            })
+            };
+            Ok((plan, follows_group))
         };
 
         self.is_dismissed = false;
         match plan() {
-            Ok(plan) => {
+            Ok((plan, follows_group)) => {
+                self.follows_group = follows_group;
                 self.secrets = Secrets::for_connector(catalogue, &plan.stored, &plan.config);
                 self.run = Some(Run::new(io, plan));
             }

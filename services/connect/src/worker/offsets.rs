@@ -67,7 +67,9 @@ impl Worker {
 
         let mut change = change.clone();
         let mut step = OffsetsStep::Reading;
-        let side = match self.catalogue.connector(&config)?.kind() {
+        let connector = self.catalogue.connector(&config)?;
+        let is_exactly_once = self.exactly_once().applies_to(&**connector, &config);
+        let side = match connector.kind() {
             ConnectorKind::Sink => {
                 if let OffsetsChange::Alter(offsets) = &mut change {
                     *offsets = sink_offsets::normalize_offsets(offsets)?;
@@ -81,7 +83,7 @@ impl Worker {
                 )?)
             }
             ConnectorKind::Source => {
-                if is_change && self.settings.exactly_once_group().is_some() {
+                if is_change && is_exactly_once && self.group.is_some() {
                     self.internal.push((id, Operation::Fence(name.to_owned())));
                     step = OffsetsStep::Fencing;
                 }
@@ -89,8 +91,10 @@ impl Worker {
                     &mut self.io,
                     id,
                     &self.settings,
+                    &self.stores,
                     name,
                     &config,
+                    is_exactly_once,
                 )?)
             }
         };

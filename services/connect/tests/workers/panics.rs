@@ -46,9 +46,11 @@ fn a_panic_fails_one_connector_or_task_until_it_is_restarted() {
         );
     }
 
+    assert_eq!(site.output("sound", 3), lines(0..3));
     site.append("sound", 3..6);
     assert_eq!(site.output("sound", 6), lines(0..6));
-    until_offset(&worker, "sound-sink", "kafka_offset", 6);
+    // The marker of the source's first transaction has an offset too.
+    until_offset(&worker, "sound-sink", "kafka_offset", 7);
     for (name, _) in failed {
         assert_eq!(get(name, "offsets")["offsets"], json!([]), "{name}");
         worker.call(

@@ -94,6 +94,8 @@ fn with_logins_a_reader_may_look_and_only_an_administrator_may_change() {
         "*",
         "--group",
         "*",
+        "--transactional-id",
+        "*",
     ]);
 
     let more = format!(

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::pin::pin;
 use std::process::Command;
+use std::task::{Context, Poll, Waker};
+use std::thread;
+use std::time::Duration;
 
 use ottla_kafka::admin::OffsetSpec;
 use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, TopicPartition};
@@ -100,17 +104,22 @@ pub fn records(bootstrap: &str, part_of_name: &str) -> Vec<ConsumerRecord> {
         .collect();
     consumer.assign(&beginnings).expect("partitions");
 
+    // A transaction's marker has an offset, but ends no poll. So the positions tell the end.
     let mut records = Vec::new();
-    while (records.len() as i64) < ends.values().sum() {
+    let mut context = Context::from_waker(Waker::noop());
+    while ends
+        .iter()
+        .any(|(partition, end)| wait(consumer.position(partition)).expect("a position") < *end)
+    {
         let is_wanted = |record: &ConsumerRecord| {
             record.offset < ends[&TopicPartition::new(record.topic.clone(), 0)]
         };
-        records.extend(
-            wait(consumer.poll())
-                .expect("records")
-                .into_iter()
-                .filter(is_wanted),
-        );
+        match pin!(consumer.poll()).poll(&mut context) {
+            Poll::Ready(polled) => {
+                records.extend(polled.expect("records").into_iter().filter(is_wanted));
+            }
+            Poll::Pending => thread::sleep(Duration::from_millis(10)),
+        }
     }
     records
 }

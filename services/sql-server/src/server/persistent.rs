@@ -16,8 +16,9 @@ use ottla_process::panics::{contain, failpoint};
 use ottla_process::tasks::spawn;
 use ottla_process::{now_ms, warn_once};
 use ottla_service::Metrics;
-use ottla_sql::catalog::PersistentQuery;
+use ottla_sql::catalog::{Column, PersistentQuery};
 use ottla_sql::run::{Incident, Materialization};
+use ottla_state_topic::Record;
 use ottla_streams::{
     ErrorKind, Event, KafkaStreams, Stage, State, StreamsConfig, TaskId, TaskMetrics,
 };
@@ -30,7 +31,7 @@ use super::config::ServerConfig;
 use super::processing_log::ProcessingLog;
 use super::{Server, offsets};
 use crate::context::environment;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lock;
 
 const OFFSETS_TOPIC: &str = "ottla.offsets.topic";
@@ -62,6 +63,8 @@ struct QuerySlot {
     has_failed: AtomicBool,
     /// The command topic's offset up to which the instance reflects all commands.
     settled: AtomicI64,
+    /// The topic and the wider columns that the query has stopped for.
+    widening: Mutex<Option<(String, Vec<Column>)>>,
 }
 
 /// The running Streams application of a persistent query, with its materialised table if it has
@@ -311,9 +314,15 @@ impl PersistentQueries {
             .registry
             .clone()
             .map(|registry| if query.is_restricted { Arc::new(registry.only_of_subjects()) } else { registry } as _);
+        let own_slot = Arc::downgrade(slot);
         let environment = environment(registry, move |incident| {
             failpoint("query", &id);
-            log.log_record_error(&id, &incident);
+            match (incident, own_slot.upgrade()) {
+                (Incident::TooNarrow { topic, wider }, Some(slot)) => {
+                    *lock(&slot.widening) = Some((topic, wider));
+                }
+                (incident, _) => log.log_record_error(&id, &incident),
+            }
         });
         let mut job = query
             .build(&environment)
@@ -415,6 +424,13 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
             failure = block_in_place(|| slot.replace(None)?.streams.close().err())
                 .as_ref()
                 .map(error_with_advice);
+            let widening = lock(&slot.widening).take();
+            if let Some((topic, wider)) = widening {
+                match widen(&server, id, &topic, &wider).await {
+                    Ok(()) => continue,
+                    Err(error) => failure = Some(error.message),
+                }
+            }
         }
 
         match wanted
@@ -499,6 +515,22 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
     ));
 }
 
+/// Has all servers read `topic` with the `wider` columns in the query `id`, and in those behind it.
+async fn widen(server: &Server, id: &str, topic: &str, wider: &[Column]) -> Result {
+    let written = server.commands.write(|| async {
+        let catalog = Arc::clone(&server.commands.read().catalog);
+        let commands = catalog.widen(id, topic, wider)?;
+        let records = commands
+            .iter()
+            .map(|command| Record::new(format!("query/`{id}`/widen"), command.to_bytes()));
+        Ok::<_, Error>((records.collect(), ()))
+    });
+    written.await?;
+    server.commands.catch_up().await?;
+    tracing::info!("{id}: the columns of {topic} are widened");
+    Ok(())
+}
+
 /// Tells whether a persistent SQL query must emit every update of a row, instead of letting its
 /// caches merge updates. The server's current catalogue decides.
 fn needs_every_change(server: &Server, query: &PersistentQuery) -> bool {
@@ -522,7 +554,7 @@ fn error_with_advice(error: &ottla_streams::Error) -> String {
     }
     format!(
         "{error}. The query was planned for other partitions of its sources. To go on, DROP its \
-         stream or table, or TERMINATE an INSERT, and create it again with auto.offset.reset=earliest."
+         stream or table, or TERMINATE an INSERT, and create it again."
     )
 }
 

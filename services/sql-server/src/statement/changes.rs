@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_http::Operation;
-use ottla_kafka::admin::{ConfigResource, NewTopic};
+use ottla_kafka::admin::NewTopic;
 use ottla_kafka::{CommittedOffset, ErrorCode};
-use ottla_sql::catalog::PersistentQuery;
-use ottla_sql::command::{Decision, Effect};
+use ottla_sql::command::{Decision, Effect, RETENTION_FROM_WRITE};
 use ottla_sql::executor::{Change, Executor, Found, Host as _, Parsed, Session};
 use ottla_sql::syntax::Statement;
 use ottla_state_topic::Record;
@@ -20,10 +19,6 @@ use crate::error::{Code, Error, Result};
 use crate::query;
 use crate::scan::spans_of;
 use crate::server::Server;
-
-const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
-/// Local times that are read as UTC lie less than a day ahead, and Kafka's default is an hour.
-const AHEAD_MS_MIN: i64 = 24 * 60 * 60_000;
 
 /// Executes a statement that changes the SQL server's catalogue, on behalf of the calling user. A
 /// `TERMINATE` that names a transient query only closes that query.
@@ -169,6 +164,7 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
             partitions,
             replicas,
             inherits_replicas,
+            inherits_retention,
             configs,
         } = effect
         {
@@ -178,15 +174,7 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
             let topic = NewTopic::new(name)
                 .partitions(*partitions)
                 .replication_factor(replicas.filter(|_| !is_default).unwrap_or(-1));
-            let mut topic = configs
-                .iter()
-                .fold(topic, |topic, (key, value)| topic.set(key, value));
-            if let Some(query) = &change.started
-                && let Some(ahead_ms) = ahead_ms_of_sink(context, query).await
-            {
-                topic = topic.set(TIMESTAMP_AFTER_MAX, &ahead_ms.to_string());
-            }
-            context.clients.create_topic(name, &topic).await?;
+            create_topic(context, name, topic, configs, *inherits_retention).await?;
         }
     }
 
@@ -213,29 +201,39 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
     })?)
 }
 
-/// Returns how far ahead of the clock the rows of a query's new stream may lie: as far as in its
-/// source, and at least a day. `None` keeps the brokers' default.
-async fn ahead_ms_of_sink(context: &Context, query: &PersistentQuery) -> Option<i64> {
-    // A table's row gets the current time if its own is refused.
-    if query.is_materialized() {
-        return None;
+/// Creates the topic of a stream or table with `configs`. Apache Kafka refuses
+/// [`RETENTION_FROM_WRITE`], so there a result keeps its rows unless its statement has set a limit.
+async fn create_topic(
+    context: &Context,
+    name: &str,
+    topic: NewTopic,
+    configs: &[(String, String)],
+    inherits_retention: bool,
+) -> Result {
+    let mut configs: BTreeMap<_, _> = configs
+        .iter()
+        .map(|(key, value)| (&**key, &**value))
+        .collect();
+    let with = |configs: &BTreeMap<&str, &str>| {
+        configs
+            .iter()
+            .fold(topic.clone(), |topic, (key, value)| topic.set(key, value))
+    };
+    if configs.contains_key(RETENTION_FROM_WRITE)
+        && let Err(error) = context
+            .clients
+            .admin()?
+            .create_topic_with(&with(&configs))
+            .await
+        && error.code() == Some(ErrorCode::InvalidConfig)
+    {
+        configs.remove(RETENTION_FROM_WRITE);
+        if inherits_retention {
+            configs.insert("retention.ms", "-1");
+        }
     }
-
-    let source = ConfigResource::Topic(&query.sources.first()?.topic);
-    let configs = context
-        .clients
-        .admin()
-        .ok()?
-        .describe_configs(source)
-        .await
-        .ok()?;
-    let of_source: i64 = configs
-        .get(TIMESTAMP_AFTER_MAX)?
-        .value
-        .as_ref()?
-        .parse()
-        .ok()?;
-    Some(of_source.max(AHEAD_MS_MIN))
+    // This also waits for the topic, and reports any other error.
+    context.clients.create_topic(name, &with(&configs)).await
 }
 
 /// Carries out a SQL statement's side effect if it is the deletion of a topic or schema subject,

@@ -18,9 +18,9 @@ fn a_persistent_query_lives_from_its_statement_until_it_is_dropped() {
         );
         let created = server.ksql(
             "CREATE STREAM clicks (page STRING, ms INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', PARTITIONS=2);
-            INSERT INTO clicks VALUES ('too early', 1);
+            INSERT INTO clicks VALUES ('a', 10);
             CREATE TABLE pages AS SELECT page, COUNT(*) AS n, SUM(ms) AS ms FROM clicks GROUP BY page;
-            INSERT INTO clicks VALUES ('a', 10); INSERT INTO clicks VALUES ('a', 20); INSERT INTO clicks VALUES ('b', 5);",
+            INSERT INTO clicks VALUES ('a', 20); INSERT INTO clicks VALUES ('b', 5);",
         );
         assert_eq!(
             (&created[1]["@type"], &created[1]["commandId"]),

@@ -107,7 +107,8 @@ fn a_caller_may_do_only_what_its_acls_allow() {
             CREATE TABLE secret AS SELECT n, COUNT(*) AS c FROM visible GROUP BY n; INSERT INTO visible VALUES (2);";
         by("admin", setup).ok();
         eventually("the table has its row", || {
-            (by("admin", "SELECT * FROM secret;").ok() == "N,C\n2,1\n").then_some(())
+            (by("admin", "SELECT * FROM secret ORDER BY n;").ok() == "N,C\n1,1\n2,1\n")
+                .then_some(())
         });
 
         assert_eq!(by("kim", "SELECT * FROM visible;").ok(), "N\n1\n2\n");
@@ -188,7 +189,7 @@ fn a_caller_may_do_only_what_its_acls_allow() {
         let join = |login: &str, setting: &str| {
             let script = format!(
                 "{setting} SET 'auto.offset.reset'='earliest';
-                 SELECT v.n, c FROM visible v JOIN secret s ON v.n = s.n EMIT CHANGES LIMIT 1;"
+                 SELECT v.n, c FROM visible v JOIN secret s ON v.n = s.n WHERE v.n = 2 EMIT CHANGES LIMIT 1;"
             );
             site.sql(&[
                 "--command-config",

@@ -62,7 +62,7 @@ fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
         (0..4).for_each(|first| site.write((first..2_000).step_by(4).map(hit)));
         let select = "SELECT page, COUNT(*) AS n FROM hits
             WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS, GRACE PERIOD 0 HOURS) GROUP BY page";
-        server.ksql(&format!("{EARLIEST} CREATE TABLE hourly AS {select};"));
+        server.ksql(&format!("CREATE TABLE hourly AS {select};"));
         server.until_rows("SELECT SUM(n) FROM hourly;", &json!([[2_000]]));
         assert!(
             server
@@ -116,11 +116,11 @@ fn a_window_behind_another_query_counts_a_backlog_whole() {
 
         for (name, rest) in [("kept", "WHERE t > 0"), ("moved", "PARTITION BY page")] {
             server.ksql(&format!(
-                "{EARLIEST} CREATE STREAM {name} AS SELECT * FROM taps {rest};"
+                "CREATE STREAM {name} AS SELECT * FROM taps {rest};"
             ));
             server.until_rows(&format!("SELECT COUNT(*) FROM {name};"), &json!([[2_000]]));
             server.ksql(&format!(
-                "{EARLIEST} CREATE TABLE of_{name} AS SELECT t % 7, COUNT(*) AS n FROM {name}
+                "CREATE TABLE of_{name} AS SELECT t % 7, COUNT(*) AS n FROM {name}
                  WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS, GRACE PERIOD 0 HOURS) GROUP BY t % 7;"
             ));
             server.until_rows(&format!("SELECT SUM(n) FROM of_{name};"), &json!([[2_000]]));
@@ -151,7 +151,7 @@ fn a_windowed_table_has_its_old_windows_and_with_final_no_open_one() {
 
         for (name, emit, count) in [("changing", "CHANGES", 30), ("closed", "FINAL", 29)] {
             server.ksql(&format!(
-                "{EARLIEST} CREATE TABLE {name} AS SELECT page, COUNT(*) AS n FROM ticks
+                "CREATE TABLE {name} AS SELECT page, COUNT(*) AS n FROM ticks
                  WINDOW TUMBLING (SIZE 10 MINUTES, GRACE PERIOD 0 HOURS) GROUP BY page EMIT {emit};"
             ));
             server.until_rows(
@@ -182,11 +182,10 @@ fn a_windowed_table_is_read_from_its_stores_once_only_markers_are_left_in_its_to
             )
         }));
 
-        // `HAVING` makes the query write in transactions.
-        server.ksql(&format!(
-            "{EARLIEST} CREATE TABLE often AS SELECT page, COUNT(*) AS n FROM olds
-             WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY page HAVING COUNT(*) > 2;"
-        ));
+        server.ksql(
+            "CREATE TABLE often AS SELECT page, COUNT(*) AS n FROM olds
+             WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY page HAVING COUNT(*) > 2;",
+        );
         let select = "SELECT n FROM often;";
         server.until_rows(select, &json!([[3]]));
 
@@ -202,7 +201,7 @@ fn a_windowed_table_is_read_from_its_stores_once_only_markers_are_left_in_its_to
 
 #[test]
 #[ignore = "needs SQL's clients, or takes long"]
-fn a_new_stream_takes_local_times_and_a_query_says_which_limit_skips_a_row() {
+fn a_new_stream_takes_any_time_and_a_query_says_which_limit_stops_it() {
     for site in sites() {
         let server = site.server("ahead", &[]);
         declare(
@@ -221,11 +220,21 @@ fn a_new_stream_takes_local_times_and_a_query_says_which_limit_skips_a_row() {
             )]);
         };
         write(9);
-        server.ksql(&format!(
-            "{EARLIEST} CREATE STREAM copied AS SELECT * FROM locals;"
-        ));
+        server.ksql("CREATE STREAM copied AS SELECT * FROM locals;");
         server.until_rows("SELECT page FROM copied;", &json!([[9]]));
         write(48);
+        server.until_rows("SELECT page FROM copied;", &json!([[9], [48]]));
+
+        declare(
+            &site,
+            &server,
+            "STREAM punctual (page INT, t BIGINT)",
+            1,
+            "",
+        );
+        server.ksql(&format!(
+            "{EARLIEST} INSERT INTO punctual SELECT * FROM locals;"
+        ));
         until_told(
             &server,
             "SHOW QUERIES EXTENDED;",
@@ -252,7 +261,7 @@ fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
         };
         write(0, 1);
         server.ksql(
-            "CREATE STREAM grown AS SELECT * FROM growing;
+            "SET 'auto.offset.reset'='latest'; CREATE STREAM grown AS SELECT * FROM growing;
             CREATE TABLE by_a AS SELECT a, COUNT(*) AS n FROM growing WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY a;
             CREATE TABLE by_key AS SELECT k, COUNT(*) AS n FROM growing GROUP BY k;",
         );
@@ -357,7 +366,7 @@ fn a_table_joins_whatever_its_partitions_or_the_query_says_why_not() {
         }
 
         let select = "SELECT p.id, city FROM pets p JOIN owners o ON p.id = o.id;";
-        server.ksql(&format!("{EARLIEST} CREATE STREAM homes AS {select}"));
+        server.ksql(&format!("CREATE STREAM homes AS {select}"));
         server.until_rows("SELECT COUNT(*) FROM homes;", &json!([[20]]));
         server.ksql(&format!(
             "SET 'ottla.sql.join.copartitioned'='true'; CREATE STREAM vouched AS {select}"
@@ -411,9 +420,7 @@ fn an_aborted_record_is_not_counted() {
         wait(producer.send(record("fees", 0, &json!({"k": 1, "n": 10})))).unwrap();
         wait(producer.abort_transaction()).unwrap();
         site.write([record("fees", 0, &json!({"k": 1, "n": 5}))]);
-        server.ksql(&format!(
-            "{EARLIEST} CREATE TABLE fee_sums AS SELECT k, SUM(n) AS n FROM fees GROUP BY k;"
-        ));
+        server.ksql("CREATE TABLE fee_sums AS SELECT k, SUM(n) AS n FROM fees GROUP BY k;");
         server.until_rows("SELECT n FROM fee_sums;", &json!([[5]]));
     }
 }
@@ -445,7 +452,8 @@ fn a_paused_query_gets_a_copy_of_its_offsets_and_does_not_start_without_any() {
         // The first server keeps no copy, as those of earlier versions do not.
         let mut old = site.server("idle", &[("ksql.streams.ottla.offsets.topic", "false")]);
         declare(&site, &old, "STREAM idle (n INT)", 1, "");
-        old.ksql("CREATE STREAM saved AS SELECT * FROM idle; CREATE STREAM expired AS SELECT * FROM idle;");
+        old.ksql("SET 'auto.offset.reset'='latest';
+            CREATE STREAM saved AS SELECT * FROM idle; CREATE STREAM expired AS SELECT * FROM idle;");
         site.write([record("idle", 0, &json!({"n": 1}))]);
         old.until_rows(
             "SELECT n FROM saved UNION ALL SELECT n FROM expired;",
@@ -579,7 +587,7 @@ fn a_stream_that_two_queries_have_written_is_counted_whole_after_their_end() {
 
         let select = "SELECT page, COUNT(*) AS n FROM filled WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY page EMIT FINAL";
         server.ksql(&format!(
-            "TERMINATE ALL; {EARLIEST} CREATE TABLE of_filled AS {select};"
+            "TERMINATE ALL; CREATE TABLE of_filled AS {select};"
         ));
         server.until_rows("SELECT SUM(n) FROM of_filled;", &json!([[98]]));
         assert_eq!(

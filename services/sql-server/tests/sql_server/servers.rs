@@ -11,12 +11,7 @@ use crate::site::{Server, sites};
 fn two_servers_share_a_table_and_answer_for_each_other() {
     for site in sites() {
         site.topic("votes", 4, &[]);
-        let start = || {
-            site.server(
-                "pair",
-                &[("ksql.streams.processing.guarantee", "exactly_once_v2")],
-            )
-        };
+        let start = || site.server("pair", &[]);
         let first = start();
         let mut second = start();
 
@@ -73,7 +68,7 @@ fn two_servers_share_a_table_and_answer_for_each_other() {
         }
 
         site.topic("few", 1, &[r#"{"g":1}"#]);
-        first.ksql("SET 'auto.offset.reset'='earliest'; CREATE TABLE small AS SELECT g, COUNT(*) FROM few GROUP BY g;");
+        first.ksql("CREATE TABLE small AS SELECT g, COUNT(*) FROM few GROUP BY g;");
         // One of the two has no partition of it.
         for server in [&first, &second].repeat(20) {
             server.until_rows("SELECT * FROM small;", &json!([[1, 1]]));

@@ -543,7 +543,6 @@ impl UntypedColumns {
 /// semantics, and PostgreSQL's too if that is the `dialect`.
 pub(super) fn empty_scope(dialect: Dialect) -> Scope {
     let mut scope = Scope::default();
-    scope.rules.is_standard = true;
     scope.rules.is_postgres = dialect == Dialect::Postgres;
     scope
 }

@@ -12,12 +12,16 @@ use crate::{Error, ErrorKind, Result};
 
 /// The planner's version. Increment it when the same SQL would give other stores or internal
 /// topics.
-pub(crate) const PLANNER_VERSION: u32 = 2;
+pub(crate) const PLANNER_VERSION: u32 = 3;
 /// The most characters of a query's id that go into a topic's name. This leaves room for store
 /// names within the limit of 249.
 const ID_CHARS_MAX: usize = 100;
 /// Allows for the differences between the servers' clocks, and for the time that a read takes.
 const CLOCK_MARGIN_MS: i64 = 60_000;
+/// Kafka's default of `retention.ms`.
+pub(crate) const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
+/// A thousand years stand for unlimited retention, so that times can be added to it.
+const RETENTION_MS_MAX: i64 = 365_000 * 86_400_000;
 
 /// A query that runs until it is terminated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -57,6 +61,48 @@ pub struct PersistentQuery {
     /// Whether it was created by a version that copies the offsets to a topic at every commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) saves_offsets: bool,
+    /// `None` in planner versions 1 and 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) creation: Option<Creation>,
+    /// Whether its sources' columns were widened, so that its state has numbers of narrower types.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_widened: bool,
+}
+
+/// The time of a query's statement, and the limits that it has then taken from its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Creation {
+    pub at_ms: i64,
+    /// The time for which the result is kept, and so a window without a grace period stays open.
+    pub retention_ms: i64,
+    /// The `max.message.bytes` of its internal topics, unless they have the brokers' default.
+    pub message_bytes_max: Option<i32>,
+}
+
+impl Creation {
+    /// `retention_ms` is that of the result's topic, where −1 means no limit.
+    pub(crate) fn new(at_ms: i64, retention_ms: i64, message_bytes_max: Option<i32>) -> Self {
+        let is_limited = (0..RETENTION_MS_MAX).contains(&retention_ms);
+        Self {
+            at_ms,
+            retention_ms: if is_limited {
+                retention_ms
+            } else {
+                RETENTION_MS_MAX
+            },
+            message_bytes_max,
+        }
+    }
+
+    pub(crate) fn of_push_query(at_ms: i64) -> Self {
+        Self::new(at_ms, RETENTION_MS_DEFAULT, None)
+    }
+
+    /// Returns the wall-clock time at which the first results can expire. Until then no window
+    /// closes, so a backlog may be in any order.
+    pub(crate) fn open_until_ms(self) -> i64 {
+        self.at_ms.saturating_add(self.retention_ms)
+    }
 }
 
 /// The way in which a query keeps each partition of its output stream in timestamp order. Windowed
@@ -131,7 +177,7 @@ impl PersistentQuery {
         // No stream time is ahead of the clock of the server that has it.
         let live_from = now_ms
             .saturating_add(CLOCK_MARGIN_MS)
-            .saturating_sub(retention_ms(window, is_final));
+            .saturating_sub(retention_ms(window, is_final, self.creation));
         !is_final && Lookup::of(&self.sink, query).first_start() > live_from
     }
 
@@ -190,6 +236,13 @@ impl PersistentQuery {
             &self.settings.with_transactions()
         } else {
             &self.settings
+        };
+        let message_bytes_max = self
+            .creation
+            .and_then(|creation| creation.message_bytes_max);
+        let base = match message_bytes_max {
+            Some(bytes) => base.set_default("topic.max.message.bytes", &bytes.to_string()),
+            None => base,
         };
         settings
             .configure(base)
@@ -261,6 +314,7 @@ impl PersistentQuery {
             &self.partitions,
             target,
             &self.settings,
+            self.creation,
         )
     }
 }

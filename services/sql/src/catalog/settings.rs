@@ -14,9 +14,12 @@ const COPARTITIONED: &str = "ottla.sql.join.copartitioned";
 pub(crate) const TABLE_ROWS: &str = "ottla.join.table.rows";
 pub(crate) const CLOCK_DELAY: &str = "ottla.watermarks.clock.delay.ms";
 pub(super) const SINK_ORDERED: &str = "ottla.sql.sink.ordered";
+pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 const GUARANTEE: &str = "processing.guarantee";
 const COMMIT_INTERVAL: &str = "commit.interval.ms";
 const AT_LEAST_ONCE_INTERVAL_MS: usize = 2_000;
+/// Only the topics limit a row's size. This is the largest request that brokers take by default.
+const REQUEST_BYTES_MAX: &str = "104857600";
 
 /// The set of values that a configuration property accepts.
 #[derive(Clone, Copy)]
@@ -203,8 +206,7 @@ impl Settings {
     }
 
     fn is_exactly_once(&self) -> bool {
-        self.get(GUARANTEE)
-            .is_some_and(|guarantee| guarantee != "at_least_once")
+        self.get(GUARANTEE) != Some("at_least_once")
     }
 
     /// Returns a copy of these settings with exactly-once processing turned on. If it was off, the
@@ -249,30 +251,30 @@ impl Settings {
     /// defaults are applied first. Any Streams or Kafka client properties in `self` then override
     /// them.
     pub(crate) fn configure(&self, config: StreamsConfig) -> StreamsConfig {
-        let rule = |key| {
-            if self.flag(key) == Some(true) {
+        let rule = |key, fails_by_default| {
+            if self.flag(key).unwrap_or(fails_by_default) {
                 "fail"
             } else {
                 "continue"
             }
         };
-        let interval_ms = if self.is_exactly_once() {
-            100
+        let config = if self.is_exactly_once() {
+            config
         } else {
-            AT_LEAST_ONCE_INTERVAL_MS
+            config.set(COMMIT_INTERVAL, AT_LEAST_ONCE_INTERVAL_MS)
         };
         let config = config
             .set_default("isolation.level", "read_committed")
+            .set_default("max.request.size", REQUEST_BYTES_MAX)
             .set("ottla.watermarks", true)
             .set("auto.offset.reset", "latest")
-            .set(COMMIT_INTERVAL, interval_ms)
             .set(
                 "deserialization.exception.handler",
-                rule("ksql.fail.on.deserialization.error"),
+                rule("ksql.fail.on.deserialization.error", false),
             )
             .set(
                 "production.exception.handler",
-                rule("ksql.fail.on.production.error"),
+                rule("ksql.fail.on.production.error", true),
             );
 
         self.iter()

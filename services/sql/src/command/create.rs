@@ -2,13 +2,14 @@
 
 use super::decide::{StatementValidator, capitalized_kind, format_command_id};
 use super::properties::{COMMON, Properties, WITHOUT_QUERY, prefixed};
-use super::{Change, Decision, Effect, TopicFacts};
+use super::{Change, Decision, Effect, RETENTION_FROM_WRITE, TopicFacts};
 use crate::catalog::{
-    Column, PLANNER_VERSION, PersistentQuery, Purpose, Role, Settings, Source, kind_name,
+    Column, Creation, OFFSET_RESET, PLANNER_VERSION, PersistentQuery, Purpose,
+    RETENTION_MS_DEFAULT, Role, Settings, Source, kind_name,
 };
 use crate::format::registered::{self, Registration};
 use crate::format::{Encoding, Format, RowTime};
-use crate::plan::{Plan, Target, comma_separated};
+use crate::plan::{Plan, Target, check_matches_sink, comma_separated};
 use crate::run::{Environment, local_task};
 use crate::syntax::{
     ColumnDefinition, Constraint, Create, Name, Property, Query, SourceKind, quoted,
@@ -71,13 +72,18 @@ impl StatementValidator<'_> {
             Some(plan) => self.derived_sink(create, plan)?,
             None => self.declared_source(create)?,
         };
+        self.keep_stored_types(&mut source);
         source.timestamp = with.timestamp()?;
         RowTime::new(&source).map_err(|error| with.locate("TIMESTAMP", error))?;
         source.check()?;
 
         let topic = self.create_topic_effect(create, &source, plan.as_ref())?;
         let registrations = self.registrations(&mut source, plan.is_some())?;
-        let mut query = self.query_of(create, &source)?;
+        let retention_ms = match self.request.cluster.topic(&source.topic) {
+            Some(facts) => facts.retention_ms,
+            None => self.retention_ms(create, plan.as_ref())?,
+        };
+        let mut query = self.query_of(create, &source, retention_ms)?;
         let partitions = match topic {
             Some(Effect::CreateTopic { partitions, .. }) => partitions,
             _ => self.topic_metadata(&source)?.partitions,
@@ -148,14 +154,16 @@ impl StatementValidator<'_> {
                 .map_err(|cause| with.blame("QUERY_ID", cause))?,
             None => format!("INSERTQUERY_{}", self.catalog.next_number()),
         };
-        if self.plan(select, Target::Existing(&sink))?.kind == SourceKind::Table {
+        let plan = self.plan(select, Target::Existing(&sink))?;
+        check_matches_sink(&plan, &sink)?;
+        if plan.kind == SourceKind::Table {
             return Err(Error::invalid(format!(
                 "The query gives a table, and {name} is a stream."
             ))
             .at(select.span));
         }
 
-        let partitions = self.topic_metadata(&sink)?.partitions;
+        let facts = self.topic_metadata(&sink)?;
         let registrations = self.registrations(&mut sink, true)?;
         let mut query = self.query(
             query_id.clone(),
@@ -163,8 +171,9 @@ impl StatementValidator<'_> {
             select.to_string(),
             self.catalog.sources_of(select)?,
             sink,
+            facts.retention_ms,
         )?;
-        query.choose_sink_order(partitions)?;
+        query.choose_sink_order(facts.partitions)?;
 
         let change = Change::Put {
             source: None,
@@ -204,7 +213,61 @@ impl StatementValidator<'_> {
     fn plan(&self, query: &Query, target: Target<'_>) -> Result<Plan> {
         let sources = self.catalog.sources_of(query)?;
         let partitions = self.partitions(&sources)?;
-        Plan::new(query, sources, &partitions, target, self.request.settings)
+        let creation = self.creation(&sources, None)?;
+        Plan::new(
+            query,
+            sources,
+            &partitions,
+            target,
+            self.request.settings,
+            Some(creation),
+        )
+    }
+
+    /// Takes the limits of a new query from its `sources`, and from its result's `retention_ms`.
+    fn creation(&self, sources: &[Source], retention_ms: Option<i64>) -> Result<Creation> {
+        // A joined row may hold a record of each source.
+        let mut message_bytes_max = None::<i32>;
+        for source in sources {
+            if let Some(bytes) = self.topic_metadata(source)?.message_bytes_max {
+                message_bytes_max = Some(message_bytes_max.unwrap_or(0).saturating_add(bytes));
+            }
+        }
+        let retention_ms = retention_ms.unwrap_or(RETENTION_MS_DEFAULT);
+        Ok(Creation::new(
+            self.request.now_ms,
+            retention_ms,
+            message_bytes_max,
+        ))
+    }
+
+    /// Returns the retention of a new topic: the longest that the statement names, or else that of
+    /// the query's first source.
+    fn retention_ms(&self, create: &Create, plan: Option<&Plan>) -> Result<Option<i64>> {
+        match (named_retention_ms(create)?, plan) {
+            (None, Some(plan)) => Ok(self.topic_metadata(&plan.inputs[0].source)?.retention_ms),
+            (named, _) => Ok(named),
+        }
+    }
+
+    /// Gives the result of a query that replaces another the column types that it was stored with,
+    /// wherever both queries compute the same type.
+    fn keep_stored_types(&self, sink: &mut Source) {
+        let mut writers = self.catalog.writers_of(&sink.name);
+        let Some(running) = writers
+            .find(|query| query.purpose == Purpose::Create)
+            .cloned()
+        else {
+            return;
+        };
+        drop(writers);
+        let computed = running.plan().map(|plan| plan.columns).unwrap_or_default();
+        let before = computed.iter().zip(&running.sink.columns);
+        for (column, (computed, stored)) in sink.columns.iter_mut().zip(before) {
+            if column == computed {
+                column.clone_from(stored);
+            }
+        }
     }
 
     /// Returns the partition count of each source's topic.
@@ -491,21 +554,27 @@ impl StatementValidator<'_> {
                 format_args!("{name} does not exist. To create it, add PARTITIONS to WITH"),
             )
         };
-        let of_window = create
-            .query
-            .as_ref()
-            .and_then(|query| query.window?.retention_ms);
-        let retention_ms = if policy != "compact" {
-            retention_ms
-                .max(of_window)
-                .or(parent.and_then(|parent| parent.retention_ms))
-        } else {
-            None
-        };
-
-        let configs = [("cleanup.policy", policy.to_owned())]
-            .into_iter()
-            .chain(retention_ms.map(|ms| ("retention.ms", ms.to_string())));
+        let mut configs = vec![("cleanup.policy", policy.to_owned())];
+        if policy != "compact" {
+            let retention_ms = self.retention_ms(create, plan)?;
+            configs.extend(retention_ms.map(|ms| ("retention.ms", ms.to_string())));
+        }
+        if let Some(plan) = plan {
+            let sources: Vec<_> = plan
+                .inputs
+                .iter()
+                .map(|input| input.source.clone())
+                .collect();
+            let bytes = self.creation(&sources, None)?.message_bytes_max;
+            configs.extend(bytes.map(|bytes| ("max.message.bytes", bytes.to_string())));
+            // A row has the time of its event, however far that is from the clock.
+            if source.kind == SourceKind::Stream {
+                configs.push(("message.timestamp.after.max.ms", i64::MAX.to_string()));
+            }
+            if policy != "compact" {
+                configs.push((RETENTION_FROM_WRITE, true.to_string()));
+            }
+        }
         Ok(Some(Effect::CreateTopic {
             name: name.clone(),
             partitions: partitions
@@ -513,7 +582,9 @@ impl StatementValidator<'_> {
                 .ok_or_else(missing)?,
             replicas: replicas.or(parent.map(|parent| parent.replicas)),
             inherits_replicas: replicas.is_none(),
+            inherits_retention: named_retention_ms(create)?.is_none(),
             configs: configs
+                .into_iter()
                 .map(|(key, value)| (key.to_owned(), value))
                 .collect(),
         }))
@@ -530,7 +601,12 @@ impl StatementValidator<'_> {
 
     /// Builds the persistent query that a `CREATE` statement needs, if any. The query either runs
     /// the `AS SELECT` part, or materialises a source table in state stores.
-    fn query_of(&self, create: &Create, source: &Source) -> Result<Option<PersistentQuery>> {
+    fn query_of(
+        &self,
+        create: &Create,
+        source: &Source,
+        retention_ms: Option<i64>,
+    ) -> Result<Option<PersistentQuery>> {
         let (prefix, purpose, select, sources) = match (&create.query, source.kind) {
             (Some(query), kind) => {
                 let prefix = if kind == SourceKind::Stream {
@@ -571,7 +647,7 @@ impl StatementValidator<'_> {
             source.name.to_uppercase(),
             self.catalog.next_number()
         );
-        self.query(id, purpose, select, sources, source.clone())
+        self.query(id, purpose, select, sources, source.clone(), retention_ms)
             .map(Some)
     }
 
@@ -584,19 +660,26 @@ impl StatementValidator<'_> {
         select: String,
         sources: Vec<Source>,
         sink: Source,
+        retention_ms: Option<i64>,
     ) -> Result<PersistentQuery> {
         // The topic of a source table may be yet to be created.
+        let is_missing = purpose == Purpose::Keep && self.topic_metadata(&sink).is_err();
+        let creation = self.creation(if is_missing { &[] } else { &sources }, retention_ms)?;
         let partitions = if purpose == Purpose::Keep {
             Vec::new()
         } else {
             self.partitions(&sources)?
         };
+        let mut settings = self.request.settings.clone();
+        if purpose == Purpose::Create && settings.get(OFFSET_RESET).is_none() {
+            settings.set(OFFSET_RESET, "earliest")?;
+        }
         let query = PersistentQuery {
             id,
             statement: self.text.to_owned(),
             sources,
             sink,
-            settings: self.request.settings.clone(),
+            settings,
             owner: self.request.owner.map(str::to_owned),
             is_restricted: false,
             revision: self.catalog.next_number(),
@@ -608,6 +691,8 @@ impl StatementValidator<'_> {
             sink_order: None,
             orders_only_backlog: false,
             saves_offsets: true,
+            creation: Some(creation),
+            is_widened: false,
         };
 
         local_task(
@@ -677,6 +762,14 @@ impl StatementValidator<'_> {
                 query.partitions = running.partitions.clone();
                 query.sink_order = running.sink_order;
                 query.saves_offsets = running.saves_offsets;
+                query.creation = running.creation;
+                query.is_widened = running.is_widened;
+                if self.request.settings.get(OFFSET_RESET).is_none() {
+                    match running.settings.get(OFFSET_RESET) {
+                        Some(start) => query.settings.set(OFFSET_RESET, start)?,
+                        None => _ = query.settings.unset(OFFSET_RESET),
+                    }
+                }
                 if running.plan()?.state == query.plan()?.state {
                     return Ok(());
                 }
@@ -688,6 +781,20 @@ impl StatementValidator<'_> {
             quoted(&old.name)
         )))
     }
+}
+
+/// Returns the longer of a statement's `RETENTION_MS` and the `RETENTION` of its window.
+fn named_retention_ms(create: &Create) -> Result<Option<i64>> {
+    let of_topic = Properties(&create.properties).number("RETENTION_MS", -1)?;
+    let of_window = create
+        .query
+        .as_ref()
+        .and_then(|query| query.window?.retention_ms);
+    Ok(if of_topic == Some(-1) {
+        of_topic
+    } else {
+        of_topic.max(of_window)
+    })
 }
 
 /// Tells whether the key format `KAFKA` can encode these key columns: at most one, of a supported

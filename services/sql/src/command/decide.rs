@@ -1,8 +1,10 @@
 //! Deciding a statement: all but `CREATE STREAM`, `CREATE TABLE` and `INSERT INTO`.
 
 use super::create::topic_name;
-use super::{Change, Command, Decision, Effect, Request, VERSION};
-use crate::catalog::{Catalog, Column, Explanation, Purpose, Role, Settings, Source, kind_name};
+use super::{Change, Command, Decision, Effect, Request};
+use crate::catalog::{
+    Catalog, Column, Creation, Explanation, Purpose, Role, Settings, Source, kind_name,
+};
 use crate::plan::{Plan, Target, comma_separated};
 use crate::run::{Environment, Job};
 use crate::syntax::{Name, SourceKind, Statement, quoted};
@@ -103,6 +105,7 @@ impl Catalog {
                 &[],
                 Target::Client,
                 request.settings,
+                Some(Creation::of_push_query(request.now_ms)),
             )?;
             return Ok(Explanation::of(
                 &plan,
@@ -144,12 +147,7 @@ impl StatementValidator<'_> {
     /// Builds the outcome of a valid statement that changes the catalogue: a record of `change` to
     /// append to the command topic, and a `message` for the user.
     pub(super) fn decision(&self, change: Change, command_id: String, message: String) -> Decision {
-        let command = Command {
-            version: VERSION,
-            statement: self.text.to_owned(),
-            number: self.catalog.next_number(),
-            change,
-        };
+        let command = Command::new(self.text.to_owned(), self.catalog.next_number(), change);
         Decision {
             command: Some(command),
             ..Decision::without_change(command_id, message)

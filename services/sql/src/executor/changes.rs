@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use super::{Executor, Found, Host, NEEDS_SERVER, Parsed};
-use crate::catalog::{Catalog, PersistentQuery};
+use crate::catalog::{Catalog, OFFSET_RESET, PersistentQuery};
 use crate::command::{Decision, Effect, Request};
+use crate::run::Environment;
 use crate::syntax::{Query, SourceKind, Statement};
 use crate::topics::{self, check_writable};
 use crate::{Error, Result, entity};
-
-const OFFSET_RESET: &str = "auto.offset.reset";
 
 /// A validated change of the SQL catalogue that is yet to be applied. To apply it, the server
 /// creates any new topics, commits a new query's start offsets (see [`Self::pinned`]) and writes to
@@ -96,19 +95,11 @@ impl<H: Host> Executor<'_, H> {
             }
         }
 
-        let warning = |found: &Found| {
-            format!(
-                "The query keeps the columns that {} records of {} have shown. It reads no new fields, and skips and \
-             counts a record that does not fit.",
-                found.sampled.unwrap_or(0),
-                found.source.topic
-            )
-        };
         Ok(Change {
             decision,
             after,
             started,
-            warnings: undeclared.iter().map(warning).collect(),
+            warnings: Vec::new(),
             is_creation: matches!(statement, Statement::Create(_)),
         })
     }
@@ -159,8 +150,8 @@ impl<H: Host> Executor<'_, H> {
             .filter(|found| known.source(&found.source.name).is_none())
             .for_each(|found| catalog.declare(found.source.clone()));
 
-        // The table then has the rows that the same SELECT has given. A declared stream keeps
-        // ksqlDB's default.
+        // `INSERT INTO` then adds the rows that the same SELECT has given. Over a declared stream
+        // it begins at the end.
         let has_stream = query_of(statement)
             .iter()
             .flat_map(|query| query.relations())
@@ -173,13 +164,16 @@ impl<H: Host> Executor<'_, H> {
             topics.extend(self.host.facts(&name).await?.map(|facts| (name, facts)));
         }
 
-        let registry = self.host.environment().registry;
+        let Environment {
+            registry, now_ms, ..
+        } = self.host.environment();
         let owner = self.session.user.as_deref();
         let request = Request {
             settings: &settings,
             owner,
             cluster: &topics,
             registry: registry.as_deref(),
+            now_ms: now_ms(),
         };
         Ok(self.host.compute(|| plan(&catalog, &request))?)
     }

@@ -74,7 +74,6 @@ impl<H: Host> Executor<'_, H> {
             return;
         };
         let mut scope = Scope::default();
-        scope.rules.is_standard = true;
         scope.parameters = Some(Arc::clone(parameters));
 
         for (position, value) in values.values.iter().enumerate() {

@@ -1,13 +1,12 @@
 //! The five operators on numbers.
 //!
-//! In ksqlDB NULL is an error, and so is a quotient of decimals that is not exact. By the standard
-//! rules the quotient is rounded. An overflow is always an error, although ksqlDB wraps around.
+//! NULL gives NULL, a quotient of decimals is rounded, and an overflow is an error.
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, Zero};
 
 use super::{
-    Context, EvaluationError, Frame, Node, Operation, Rules, ValueResult, fail, out_of_range,
+    Context, EvaluationError, Frame, Node, Operation, Rules, ValueResult, out_of_range,
     round_decimal,
 };
 use crate::error::state;
@@ -20,27 +19,22 @@ pub(crate) struct Calculation {
     operator: Arithmetic,
     operands: [Node; 2],
     ty: Type,
-    is_standard: bool,
 }
 
 /// Type-checks an arithmetic operation and builds its node. Outside PostgreSQL's dialect, `+`
 /// concatenates two strings.
 pub(super) fn compile(operator: Arithmetic, operands: [Node; 2], rules: Rules) -> Result<Node> {
     let [left, right] = &operands;
-    let is_standard = rules.is_standard;
     let types = match (&left.ty, &right.ty) {
         (Some(left), Some(right)) => Some((left, right)),
-        (Some(only), None) | (None, Some(only)) if is_standard => Some((only, only)),
+        (Some(only), None) | (None, Some(only)) => Some((only, only)),
         _ => None,
     };
     types.inspect(|(left, _)| operands.iter().for_each(|operand| operand.expect(left)));
 
     let ty = match types {
         Some((Type::String, Type::String)) if operator == Arithmetic::Add && !rules.is_postgres => {
-            return Ok(Node::new(
-                Operation::Concat(operands.into(), is_standard),
-                Type::String,
-            ));
+            return Ok(Node::new(Operation::Concat(operands.into()), Type::String));
         }
         Some((left, right)) if left.is_number() && right.is_number() => {
             result_type(operator, left, right, rules.is_postgres)?
@@ -59,7 +53,6 @@ pub(super) fn compile(operator: Arithmetic, operands: [Node; 2], rules: Rules) -
         operator,
         operands,
         ty: ty.clone(),
-        is_standard,
     };
     Ok(Node::new(Operation::Arithmetic(Box::new(calculation)), ty))
 }
@@ -108,9 +101,7 @@ impl Calculation {
         let [left, right] = &self.operands;
         let left = left.evaluate(frame, context)?;
         let right = right.evaluate(frame, context)?;
-        let result = self
-            .apply(&left, &right)
-            .unwrap_or_else(|| null_operand_result(self.is_standard))?;
+        let result = self.apply(&left, &right).unwrap_or(Ok(Value::Null))?;
 
         match result {
             Value::Float64(number) if !number.is_finite() && context.is_postgres => {
@@ -192,15 +183,7 @@ impl Calculation {
             Arithmetic::Multiply => left * right,
             _ if right.is_zero() => return division_by_zero(),
             Arithmetic::Modulus => left % right,
-            Arithmetic::Divide => {
-                let quotient = divide(&left, right, scale);
-                if !self.is_standard && &quotient * right != left {
-                    return fail(format!(
-                        "the quotient has more than {scale} digits behind the point"
-                    ));
-                }
-                quotient
-            }
+            Arithmetic::Divide => divide(&left, right, scale),
         };
 
         if self.ty == Type::NUMERIC {
@@ -271,25 +254,14 @@ fn division_by_zero() -> ValueResult {
     ))
 }
 
-/// Negates a SQL number, and fails on integer overflow. `is_standard` selects standard SQL's
-/// treatment of a NULL operand rather than ksqlDB's.
-pub(super) fn negate(value: &Value, is_standard: bool) -> ValueResult {
+/// Negates a SQL number, and fails on integer overflow.
+pub(super) fn negate(value: &Value) -> ValueResult {
     match value {
         Value::Int32(i32::MIN) | Value::Int64(i64::MIN) => Err(out_of_range()),
         Value::Int32(number) => Ok((-number).into()),
         Value::Int64(number) => Ok((-number).into()),
         Value::Float64(number) => Ok((-number).into()),
         Value::Decimal(number) => Ok((-number).into()),
-        _ => null_operand_result(is_standard),
-    }
-}
-
-/// Returns the result of arithmetic on a NULL operand: NULL in standard SQL (`is_standard`), and
-/// otherwise an error, as in ksqlDB.
-fn null_operand_result(is_standard: bool) -> ValueResult {
-    if is_standard {
-        Ok(Value::Null)
-    } else {
-        fail("an operand is NULL")
+        _ => Ok(Value::Null),
     }
 }

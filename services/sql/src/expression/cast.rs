@@ -321,7 +321,7 @@ pub(crate) fn coerce(value: Value, to: &Type) -> Option<Value> {
 
 /// Tells whether `value` would fit the type `ty` if its decimals could have one more digit.
 /// Rounding causes such an overflow, as when 9.9 becomes 10.
-pub(crate) fn overflows_by_one_digit(value: &Value, ty: &Type) -> bool {
+pub(super) fn overflows_by_one_digit(value: &Value, ty: &Type) -> bool {
     coerce(value.clone(), ty).is_none() && coerce(value.clone(), &ty.with_carry()).is_some()
 }
 

@@ -195,24 +195,13 @@ pub(super) fn parse_literal(text: &str, ty: &Type) -> Result<Node> {
     literal(text, own.as_ref().unwrap_or(ty))
 }
 
-/// Gives the branches of a construct such as `CASE` one common type. Standard SQL (`is_standard`)
-/// widens differing types, whereas ksqlDB requires identical ones. `of` names the construct in
-/// errors. Unlike [`unify`], it never reinterprets a literal, such as a string as a number.
-pub(super) fn unify_results(
-    nodes: Vec<Node>,
-    is_standard: bool,
-    of: &str,
-) -> Result<(Vec<Node>, Option<Type>)> {
+/// Widens the branches of a construct such as `CASE` to one common type. `of` names the construct
+/// in errors. Unlike [`unify`], it never reinterprets a literal, such as a string as a number.
+pub(super) fn unify_results(nodes: Vec<Node>, of: &str) -> Result<(Vec<Node>, Option<Type>)> {
     let mut common: Option<Type> = None;
     for ty in nodes.iter().filter_map(|node| node.ty.as_ref()) {
         let so_far = common.as_ref().unwrap_or(ty);
-        let may_widen = is_standard || so_far == ty;
-        let widened = if may_widen {
-            standard_type(so_far, ty)
-        } else {
-            None
-        };
-        let widened = widened.ok_or_else(|| {
+        let widened = standard_type(so_far, ty).ok_or_else(|| {
             Error::invalid(format!(
                 "The results of {of} have the types {so_far:#} and {ty:#}. Cast one of them."
             ))

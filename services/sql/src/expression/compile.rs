@@ -56,9 +56,11 @@ impl<'a> Compiler<'a> {
     /// Fails in a streaming query if the node's type cannot be written to state stores and topics.
     pub(crate) fn check_storable(&self, node: &Node) -> Result<()> {
         match &node.ty {
-            Some(ty) if !self.is_standard() && *ty != ty.to_ksql_type() => Err(Error::invalid(
-                format!("A running query cannot store the type {ty:#}. Cast it to STRING."),
-            )),
+            Some(ty) if self.scope.rules.is_running && *ty != ty.to_ksql_type() => {
+                Err(Error::invalid(format!(
+                    "A running query cannot store the type {ty:#}. Cast it to STRING."
+                )))
+            }
             _ => Ok(()),
         }
     }
@@ -67,7 +69,12 @@ impl<'a> Compiler<'a> {
     /// their zone and JSON becomes a string. A bounded query, which reads a finite input, keeps
     /// `ty` unchanged.
     pub(crate) fn effective_type(&self, ty: &Type) -> Type {
-        if self.is_standard() { ty } else { ty.base() }.clone()
+        if self.scope.rules.is_running {
+            ty.base()
+        } else {
+            ty
+        }
+        .clone()
     }
 
     /// Tells whether expressions are compiled by the rules of PostgreSQL's dialect.
@@ -83,11 +90,6 @@ impl<'a> Compiler<'a> {
     /// Returns the indexes of the columns that the compiled expressions refer to.
     pub(crate) fn into_columns(self) -> BTreeSet<usize> {
         self.columns
-    }
-
-    /// Returns whether standard SQL's rules for NULL and overflow apply instead of ksqlDB's.
-    pub(crate) fn is_standard(&self) -> bool {
-        self.scope.rules.is_standard
     }
 
     /// Compiles an expression into a typed node.
@@ -340,10 +342,7 @@ impl<'a> Compiler<'a> {
     fn negate(&mut self, value: &Expr) -> Result<Node> {
         let node = self.node(value)?;
         match node.ty.clone().filter(Type::is_number) {
-            Some(ty) => Ok(Node::new(
-                Operation::Negate(Box::new(node), self.is_standard()),
-                ty,
-            )),
+            Some(ty) => Ok(Node::new(Operation::Negate(Box::new(node)), ty)),
             None if node.is(Label::Interval) => functions::call_with(self, "-", vec![node]),
             None => Err(Error::invalid(format!(
                 "Only a number has a sign, but this is {}.",
@@ -376,8 +375,7 @@ impl<'a> Compiler<'a> {
         let has_time =
             are_texts || is_time(&operands[0], &operands[1]) || is_time(&operands[1], &operands[0]);
         if operator != Arithmetic::Modulus
-            && (has_time && self.is_standard()
-                || operands.iter().any(|operand| operand.is(Label::Interval)))
+            && (has_time || operands.iter().any(|operand| operand.is(Label::Interval)))
         {
             return functions::call_with(self, &operator.to_string(), operands.into());
         }
@@ -403,12 +401,8 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    /// Compiles the concatenation of `parts`, as in `a || b`. In ksqlDB's dialect it becomes a call
-    /// of `CONCAT`; otherwise it is standard SQL's operator.
+    /// Compiles the concatenation of `parts`, as in `a || b`.
     fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
-        if !self.is_standard() {
-            return functions::compile_call(self, &Name::new("CONCAT"), parts, false);
-        }
         let parts = self.nodes(parts)?;
         self.concatenation(parts)
     }
@@ -456,7 +450,7 @@ impl<'a> Compiler<'a> {
                 }
             })
             .collect::<Result<_>>()?;
-        Ok(Node::new(Operation::Concat(parts, true), ty))
+        Ok(Node::new(Operation::Concat(parts), ty))
     }
 
     /// Compiles a `CASE` expression from its optional operand, its pairs of `WHEN` and `THEN`, and
@@ -481,7 +475,7 @@ impl<'a> Compiler<'a> {
         let mut results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
         self.coerce_string_literals(results.iter_mut().collect())?;
         self.align_times(results.iter_mut().collect())?;
-        let (results, ty) = unify_results(results, self.is_standard(), "CASE")?;
+        let (results, ty) = unify_results(results, "CASE")?;
         let ty = ty
             .or(self.is_postgres().then_some(Type::String))
             .ok_or_else(|| {
@@ -500,10 +494,7 @@ impl<'a> Compiler<'a> {
 
     /// Compiles `CAST(value AS to)`.
     fn cast(&mut self, value: &Expr, to: &Type) -> Result<Node> {
-        if self.is_standard()
-            && value.kind == ExprKind::Array(Vec::new())
-            && matches!(to, Type::Array(_))
-        {
+        if value.kind == ExprKind::Array(Vec::new()) && matches!(to, Type::Array(_)) {
             return Ok(Node::new(Operation::Array(Vec::new()), to.clone()));
         }
         self.node(value).and_then(|node| self.cast_node(node, to))
@@ -541,14 +532,9 @@ impl<'a> Compiler<'a> {
             cast::check
         })(node.ty.as_ref(), to)?;
 
-        let is_time_literal = node.as_text().is_some()
-            && (self.is_standard() && to.is_time() || to.is(Label::Interval));
-        let is_number_literal =
-            self.is_standard() && to.is_number() && node.as_constant().is_some();
-        let node = Node::new(
-            Operation::Cast(Box::new(node), self.is_standard()),
-            self.effective_type(to),
-        );
+        let is_time_literal = node.as_text().is_some() && (to.is_time() || to.is(Label::Interval));
+        let is_number_literal = to.is_number() && node.as_constant().is_some();
+        let node = Node::new(Operation::Cast(Box::new(node)), self.effective_type(to));
 
         // Fold the cast of a literal, so that it is parsed once and not for each row.
         let mut context = self.scope.context(0, 0);
@@ -560,7 +546,10 @@ impl<'a> Compiler<'a> {
                 "Expected an interval such as '1 day 2 hours'.",
             )),
             None | Some(Value::Null) => Ok(node),
-            Some(value) => Ok(Node::new(Operation::Constant(value), to.clone())),
+            Some(value) => Ok(Node::new(
+                Operation::Constant(value),
+                self.effective_type(to),
+            )),
         }
     }
 

@@ -24,8 +24,7 @@ pub(crate) struct Node {
     pub times: Option<Box<Type>>,
 }
 
-/// The operation that a node of a compiled expression performs. A `bool` in a variant is true if
-/// standard SQL semantics apply instead of ksqlDB's.
+/// The operation that a node of a compiled expression performs.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Constant(Value),
@@ -36,10 +35,10 @@ pub(crate) enum Operation {
     /// `map->name`
     Entry(Box<Node>, String),
     Subscript(Box<[Node; 2]>),
-    Negate(Box<Node>, bool),
+    Negate(Box<Node>),
     Arithmetic(Box<Calculation>),
-    Concat(Vec<Node>, bool),
-    Predicate(Box<Predicate>, bool),
+    Concat(Vec<Node>),
+    Predicate(Box<Predicate>),
     /// One result for each condition, and one more for ELSE.
     Case {
         subject: Box<Node>,
@@ -47,7 +46,7 @@ pub(crate) enum Operation {
         results: Vec<Node>,
     },
     /// An explicit cast: an error within it gives NULL.
-    Cast(Box<Node>, bool),
+    Cast(Box<Node>),
     /// An implicit cast.
     Convert(Box<Node>),
     Array(Vec<Node>),
@@ -132,7 +131,7 @@ impl Node {
     /// NULL for all rows.
     pub(crate) fn is_null(&self) -> bool {
         match &self.operation {
-            Operation::Cast(value, _) | Operation::Convert(value) => value.is_null(),
+            Operation::Cast(value) | Operation::Convert(value) => value.is_null(),
             other => matches!(
                 other,
                 Operation::Constant(Value::Null) | Operation::Parameter(..)
@@ -189,20 +188,13 @@ impl Node {
             } => {
                 return case(subject, conditions, results, frame, context);
             }
-            Operation::Negate(value, is_standard) => value
+            Operation::Negate(value) => value
                 .evaluate(frame, context)
-                .and_then(|value| arithmetic::negate(&value, *is_standard)),
+                .and_then(|value| arithmetic::negate(&value)),
             Operation::Arithmetic(calculation) => calculation.evaluate(frame, context),
-            Operation::Concat(parts, is_standard) => {
-                self.concat(parts, *is_standard, frame, context)
-            }
-            Operation::Predicate(predicate, is_standard) => predicate
-                .evaluate(*is_standard, frame, context)
-                .map(Value::from),
-            Operation::Cast(value, is_standard) => Ok(or_null(
-                self.cast(value, *is_standard, frame, context),
-                context,
-            )),
+            Operation::Concat(parts) => self.concat(parts, frame, context),
+            Operation::Predicate(predicate) => predicate.evaluate(frame, context).map(Value::from),
+            Operation::Cast(value) => Ok(or_null(self.cast(value, frame, context), context)),
             Operation::Convert(value) => self.evaluate_implicit_cast(value, frame, context),
             Operation::Array(elements) => evaluate_all(elements, frame, context).map(Value::Array),
             Operation::Struct(fields) => evaluate_all(fields, frame, context).map(Value::Struct),
@@ -238,21 +230,9 @@ impl Node {
         or_null(self.evaluate(frame, context), context)
     }
 
-    /// Evaluates `value` and casts the result to this node's type. `is_standard` selects standard
-    /// SQL's casting rules instead of ksqlDB's.
-    fn cast(
-        &self,
-        value: &Node,
-        is_standard: bool,
-        frame: &Frame<'_>,
-        context: &mut Context,
-    ) -> ValueResult {
-        self.cast_value(
-            value,
-            &*value.evaluate(frame, context)?,
-            is_standard,
-            context,
-        )
+    /// Evaluates `value` and casts the result to this node's type.
+    fn cast(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
+        self.cast_value(value, &*value.evaluate(frame, context)?, true, context)
     }
 
     /// Evaluates the operand `value` and implicitly casts the result to this node's type. A decimal
@@ -278,12 +258,12 @@ impl Node {
     }
 
     /// Casts `evaluated`, the result of the operand expression `value`, to this node's type.
-    /// `is_standard` selects standard SQL's cast rules instead of ksqlDB's.
+    /// `is_explicit` is true for a `CAST` that the user has written.
     fn cast_value(
         &self,
         value: &Node,
         evaluated: &Value,
-        is_standard: bool,
+        is_explicit: bool,
         context: &mut Context,
     ) -> ValueResult {
         let Some((from, to)) = value.ty.as_ref().zip(self.ty.as_ref()) else {
@@ -296,7 +276,7 @@ impl Node {
                 from,
                 to,
                 times,
-                is_explicit: is_standard,
+                is_explicit,
                 zone,
             })
             .apply(evaluated)
@@ -304,39 +284,24 @@ impl Node {
             return context.keep(Cow::Owned(time));
         }
 
-        if is_standard && context.is_postgres {
+        if is_explicit && context.is_postgres {
             return context.keep(Cow::Owned(postgres::cast(evaluated, from, to)?));
         }
 
         let cast = cast::cast(evaluated, from, to)?;
-        if let Err(failure) = cast::check_range(evaluated, from, to) {
-            if is_standard || from.is_number() {
-                return Err(failure);
-            }
-            // ksqlDB's query tests require Java's result for the numbers inside a collection.
-            context.report(|| format!("CAST to {to} has changed a number: {}", failure.0));
-        }
+        cast::check_range(evaluated, from, to)?;
         context.keep(Cow::Owned(cast))
     }
 
-    /// Evaluates `parts` and concatenates the strings or bytes. With `is_standard`, a NULL part
-    /// makes the result NULL. Otherwise it is appended as the text "null", as by `+` in ksqlDB and
-    /// Java.
-    fn concat(
-        &self,
-        parts: &[Node],
-        is_standard: bool,
-        frame: &Frame<'_>,
-        context: &mut Context,
-    ) -> ValueResult {
+    /// Evaluates `parts` and concatenates the strings or bytes. A NULL part makes the result NULL.
+    fn concat(&self, parts: &[Node], frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         let mut joined = Vec::new();
         for part in parts {
             let part = part.evaluate(frame, context)?;
             let bytes = match &*part {
                 Value::String(text) => text.as_bytes(),
                 Value::Bytes(bytes) => bytes,
-                _ if is_standard => return Ok(Value::Null),
-                _ => b"null",
+                _ => return Ok(Value::Null),
             };
             context.charge_bytes(bytes.len())?;
             joined.extend_from_slice(bytes);

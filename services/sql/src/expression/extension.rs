@@ -48,7 +48,7 @@ impl Compiler<'_> {
         let value = self.node(value)?;
         Ok(match self.cast_node(value, to)? {
             Node {
-                operation: Operation::Cast(value, _),
+                operation: Operation::Cast(value),
                 ty,
                 times,
             } => Node {

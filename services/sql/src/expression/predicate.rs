@@ -67,11 +67,10 @@ enum ComparisonMethod {
 }
 
 impl Compiler<'_> {
-    /// Builds the boolean expression node that evaluates `predicate`. It treats NULL by standard
-    /// SQL's or ksqlDB's rules, whichever the query uses.
+    /// Builds the boolean expression node that evaluates `predicate`.
     fn predicate(&self, predicate: Predicate) -> Result<Node> {
         Ok(Node::new(
-            Operation::Predicate(Box::new(predicate), self.is_standard()),
+            Operation::Predicate(Box::new(predicate)),
             Type::Boolean,
         ))
     }
@@ -80,7 +79,7 @@ impl Compiler<'_> {
     pub(super) fn condition(&mut self, expr: &Expr, clause: &str) -> Result<Node> {
         let node = self.node(expr)?;
         node.expect(&Type::Boolean);
-        if node.ty == Some(Type::Boolean) || (node.ty.is_none() && self.is_standard()) {
+        if node.ty == Some(Type::Boolean) || node.ty.is_none() {
             return Ok(node);
         }
         Err(Error::invalid(format!(
@@ -122,8 +121,8 @@ impl Compiler<'_> {
         // right.
         if (matches!(left.kind, ExprKind::Literal(_))
             && !matches!(right.kind, ExprKind::Literal(_)))
-            || (self.is_standard() && is_time_column(right))
-            || (self.is_standard() && timestamp_literal(left).is_some() && !right.is_constant())
+            || is_time_column(right)
+            || (timestamp_literal(left).is_some() && !right.is_constant())
         {
             return self.compile_comparisons(right, &[(operator.flipped(), left)]);
         }
@@ -161,10 +160,9 @@ impl Compiler<'_> {
         operator: Comparison,
         right: &Expr,
     ) -> Result<PartialComparison> {
-        let has_timestamps = self.is_standard()
-            && subject
-                .implied_time_type()
-                .is_some_and(|times| *times != Type::Date);
+        let has_timestamps = subject
+            .implied_time_type()
+            .is_some_and(|times| *times != Type::Date);
         // A timestamp has only milliseconds, while both texts may have more digits.
         if let Some((text, written, ty)) = timestamp_literal(right)
             && has_timestamps
@@ -183,7 +181,7 @@ impl Compiler<'_> {
         }
 
         let node = self.right_operand(left, subject, right)?;
-        let literal = if self.is_standard() && subject.ty == Some(Type::String) {
+        let literal = if subject.ty == Some(Type::String) {
             node.as_text()
         } else {
             None
@@ -202,7 +200,7 @@ impl Compiler<'_> {
                 right: node,
                 order: ComparisonMethod::Texts(instant),
             }),
-            None => PartialComparison::new(subject, operator, node, self.is_standard()),
+            None => PartialComparison::new(subject, operator, node),
         }
     }
 
@@ -220,7 +218,6 @@ impl Compiler<'_> {
             (Some(Type::BigInt), Some(text)) if is_time_column => self.epoch_ms(text),
             (Some(Type::BigInt), _)
                 if is_time_column
-                    && self.is_standard()
                     && (node.ty.as_ref().is_some_and(Type::is_time)
                         || node.implied_time_type().is_some()) =>
             {
@@ -232,7 +229,7 @@ impl Compiler<'_> {
             {
                 self.cast_node(node, ty)
             }
-            (Some(ty), Some(text)) if self.is_standard() && *ty != Type::String => {
+            (Some(ty), Some(text)) if *ty != Type::String => {
                 let times = subject.times.as_deref();
                 let cast = TimeCast {
                     from: &Type::String,
@@ -259,11 +256,11 @@ impl Compiler<'_> {
     /// Compiles a string literal to a `BIGINT` constant of epoch milliseconds. `text` is a
     /// timestamp such as `2020-05-26T23:59:58`, or the number itself.
     fn epoch_ms(&self, text: &str) -> Result<Node> {
-        let time = match self.is_standard() {
-            // Eight digits are a number here, not a date.
-            true if text.len() == 8 && text.parse::<i64>().is_ok() => None,
-            true => times::epoch_ms(text, self.zone()),
-            false => values::parse_timestamp(text),
+        // Eight digits are a number here, not a date.
+        let time = if text.len() == 8 && text.parse::<i64>().is_ok() {
+            None
+        } else {
+            times::epoch_ms(text, self.zone())
         };
         let ms = time.or_else(|| text.parse().ok()).ok_or_else(|| {
             Error::invalid("Expected a time such as '2020-05-26T23:59:58.000+0200', or its start.")
@@ -274,7 +271,7 @@ impl Compiler<'_> {
     /// Compiles `value IN (list)`.
     pub(super) fn in_list(&mut self, value: &Expr, list: &[Expr]) -> Result<Node> {
         let nodes = self.nodes([value].into_iter().chain(list))?;
-        if self.is_standard() && has_times(&nodes[0], &nodes[1..]) {
+        if has_times(&nodes[0], &nodes[1..]) {
             let test = |item| self.compile_comparison(value, &nodes[0], Comparison::Equal, item);
             let tests = list.iter().map(test).collect::<Result<_>>()?;
             return self.predicate(Predicate::AnyOf(
@@ -356,7 +353,7 @@ impl Compiler<'_> {
             times,
             ..Node::NULL
         };
-        let test = PartialComparison::new(&element, operator.flipped(), value, true)?;
+        let test = PartialComparison::new(&element, operator.flipped(), value)?;
         self.predicate(Predicate::Quantified(array, test, is_all))
     }
 
@@ -438,27 +435,16 @@ impl Comparison {
 
 impl PartialComparison {
     /// Compiles the comparison of `left` with `right`, choosing the conversions that their types
-    /// need. `is_standard` selects PostgreSQL's rules instead of ksqlDB's.
-    fn new(
-        left: &Node,
-        operator: Comparison,
-        right: Node,
-        is_standard: bool,
-    ) -> Result<PartialComparison> {
+    /// need.
+    fn new(left: &Node, operator: Comparison, right: Node) -> Result<PartialComparison> {
         left.infer_type_from(&right);
         right.infer_type_from(left);
         let (Some(left_type), Some(right_type)) = (&left.ty, &right.ty) else {
-            return if is_standard {
-                Ok(PartialComparison {
-                    operator,
-                    right,
-                    order: ComparisonMethod::Plain,
-                })
-            } else {
-                Err(Error::invalid(
-                    "Nothing can be compared with NULL. Write IS NULL or IS NOT NULL.",
-                ))
-            };
+            return Ok(PartialComparison {
+                operator,
+                right,
+                order: ComparisonMethod::Plain,
+            });
         };
 
         let is_equality = operator.is_equality();
@@ -491,18 +477,17 @@ impl PartialComparison {
             }
             (Type::Double, _) if right_type.is_number() => right_as = Some(Type::Double),
             _ if left_type.is_number() && right_type.is_number() => {}
-            (Type::String, Type::Date) if is_standard => left_as = Some(Type::Timestamp),
-            (Type::Date, Type::String) if is_standard => right_as = Some(Type::Timestamp),
+            (Type::String, Type::Date) => left_as = Some(Type::Timestamp),
+            (Type::Date, Type::String) => right_as = Some(Type::Timestamp),
             (Type::String, _) if right_type.is_time() => left_as = Some(right_type.clone()),
             (_, Type::String) if left_type.is_time() => right_as = Some(left_type.clone()),
             (Type::Date | Type::Timestamp, Type::Date | Type::Timestamp) => {}
             (Type::String, Type::String)
             | (Type::Bytes, Type::Bytes)
             | (Type::Time, Type::Time) => {}
-            (Type::Boolean, Type::Boolean) if is_standard => {}
+            (Type::Boolean, Type::Boolean) => {}
             _ if left_type.name() == right_type.name() && is_equality => {
-                let is_wider =
-                    is_standard && super::widen(left_type, right_type).as_ref() == Some(left_type);
+                let is_wider = super::widen(left_type, right_type).as_ref() == Some(left_type);
                 right_as = is_wider.then(|| left_type.clone());
             }
             _ => {
@@ -525,14 +510,10 @@ impl PartialComparison {
                     ty,
                 )))
             }
-            None if is_standard
-                && left_type.contains_struct()
-                && right_as.as_ref() == Some(left_type) =>
-            {
+            None if left_type.contains_struct() && right_as.as_ref() == Some(left_type) => {
                 ComparisonMethod::Objects
             }
-            None if is_standard
-                && are_texts
+            None if are_texts
                 && left.is_instant() != right.is_instant()
                 && !left.is_in_utc()
                 && !right.is_in_utc() =>
@@ -541,7 +522,7 @@ impl PartialComparison {
                     is_left_local: right.is_instant(),
                 }
             }
-            None if is_standard && are_texts => ComparisonMethod::Texts(None),
+            None if are_texts => ComparisonMethod::Texts(None),
             None => ComparisonMethod::Plain,
         };
 
@@ -677,15 +658,13 @@ fn are_values_equal(left: &Value, right: &Value) -> bool {
 }
 
 impl Predicate {
-    /// Evaluates the predicate. Returns `None` for SQL's unknown truth value, which occurs only if
-    /// `is_standard` selects standard SQL's rules instead of ksqlDB's.
+    /// Evaluates the predicate. Returns `None` for SQL's unknown truth value.
     pub(super) fn evaluate(
         &self,
-        is_standard: bool,
         frame: &Frame<'_>,
         context: &mut Context,
     ) -> Result<Option<bool>, EvaluationError> {
-        let truth = match self {
+        Ok(match self {
             Predicate::Compare(subject, tests) => {
                 evaluate_comparisons(subject, tests, false, frame, context)?
             }
@@ -707,7 +686,7 @@ impl Predicate {
                 }
             }
             Predicate::Logic(operands, decisive) => {
-                evaluate_and_or(operands, *decisive, is_standard, frame, context)?
+                evaluate_and_or(operands, *decisive, frame, context)?
             }
             Predicate::Not(value) => value
                 .evaluate(frame, context)?
@@ -717,13 +696,7 @@ impl Predicate {
                 quantified(array, test, *is_all, frame, context)?
             }
             Predicate::IsNull(value) => Some(value.evaluate(frame, context)?.is_null()),
-        };
-
-        match self {
-            _ if truth.is_some() || is_standard => Ok(truth),
-            Predicate::Compare(..) | Predicate::In(..) => Ok(Some(false)),
-            _ => fail("an operand is NULL"),
-        }
+        })
     }
 }
 
@@ -803,11 +776,10 @@ fn is_member(
 }
 
 /// Evaluates SQL's `OR` if `decisive` is true, and `AND` if it is false. Stops at the first operand
-/// equal to `decisive`. `None` means NULL. Unless `is_standard`, a NULL operand gives NULL at once.
+/// equal to `decisive`. `None` means NULL.
 fn evaluate_and_or(
     operands: &[Node],
     decisive: bool,
-    is_standard: bool,
     frame: &Frame<'_>,
     context: &mut Context,
 ) -> Result<Option<bool>, EvaluationError> {
@@ -815,7 +787,6 @@ fn evaluate_and_or(
     for operand in operands {
         match operand.evaluate(frame, context)?.as_bool() {
             Some(value) if value == decisive => return Ok(Some(decisive)),
-            None if !is_standard => return Ok(None),
             value => truth = truth.and(value),
         }
     }

@@ -57,13 +57,13 @@ impl Column {
     }
 }
 
-/// The options that decide how SQL expressions behave, such as whether they follow standard SQL,
-/// PostgreSQL or ksqlDB.
+/// The kind of query that an expression is compiled for. All kinds compute by standard SQL's rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Whether standard SQL's rules for NULL, overflow and mixed types apply instead of ksqlDB's,
-    /// and names ignore case. True in bounded queries.
-    pub(crate) is_standard: bool,
+    /// Whether values and states have to fit stores and topics, as in a push or persistent query.
+    pub(crate) is_running: bool,
+    /// Whether aggregates take rows back, as those over a table do.
+    pub(crate) retracts: bool,
     /// `ksql.functions.collect_list.limit`
     pub(crate) collect_list_limit: Option<usize>,
     /// `ksql.functions.collect_set.limit`
@@ -94,6 +94,13 @@ pub struct Scope {
 }
 
 impl Scope {
+    /// Creates a scope without columns for a push or persistent query.
+    pub(crate) fn running() -> Scope {
+        let mut scope = Scope::default();
+        scope.rules.is_running = true;
+        scope
+    }
+
     /// Creates the scope for expressions over the result of a `GROUP BY`; `input` is the scope of
     /// the rows being grouped. The new scope starts without columns.
     pub(crate) fn for_groups(input: &Scope) -> Scope {
@@ -211,8 +218,8 @@ impl Scope {
             .map_err(|error| error.at(name.span))
     }
 
-    /// Returns the items named exactly `name`. If there are none and standard SQL's rules apply,
-    /// returns those that match ignoring case.
+    /// Returns the items named exactly `name`. If there are none, returns those that match
+    /// ignoring case.
     pub(crate) fn match_by_name<T>(
         &self,
         name: &str,
@@ -220,7 +227,7 @@ impl Scope {
         name_of: impl Fn(&T) -> &str,
     ) -> Vec<T> {
         let exact: Vec<T> = items.clone().filter(|item| name_of(item) == name).collect();
-        if !exact.is_empty() || !self.rules.is_standard {
+        if !exact.is_empty() {
             return exact;
         }
         let folded = name.to_uppercase();

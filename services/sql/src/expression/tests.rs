@@ -1,12 +1,12 @@
-//! Expressions and their values, by ksqlDB's rules and by the standard ones.
+//! Expressions and their values, in running and in bounded queries.
 
 use super::*;
 use crate::syntax::{MAX_DEPTH, parse_expression, parse_type};
 
 /// "value: TYPE", with "!" behind it if there was an error; or the refusal.
-pub(crate) fn outcome(text: &str, is_standard: bool) -> String {
+pub(crate) fn outcome(text: &str, is_running: bool) -> String {
     let mut scope = Scope::default();
-    scope.rules.is_standard = is_standard;
+    scope.rules.is_running = is_running;
     scope.push(Column::new(Some("T"), "N", Type::Integer));
     scope.push(Column::new(Some("T"), "S", Type::String));
     scope.push(Column::new(Some("T"), "ROWTIME", Type::BigInt));
@@ -26,19 +26,19 @@ pub(crate) fn outcome(text: &str, is_standard: bool) -> String {
     format!("{}: {ty:#}{mark}", values::text(&value, ty))
 }
 
-/// Each line is `expression → outcome`, or `expression → ksqlDB's → the standard one`. An outcome
-/// that ends with `…` is a beginning. The columns N and S are NULL.
+/// Each line is `expression → outcome`, in a running query and in a bounded one. An outcome that
+/// ends with `…` is a beginning. The columns N and S are NULL.
 pub(crate) fn check(table: &str) {
     let mut wrong = String::new();
     for line in table.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        let parts: Vec<&str> = line.split(" → ").collect();
-        for (is_standard, expected) in [(false, parts[1]), (true, parts[parts.len() - 1])] {
-            let found = outcome(parts[0], is_standard);
+        let (expression, expected) = line.split_once(" → ").unwrap();
+        for is_running in [true, false] {
+            let found = outcome(expression, is_running);
             if !expected
                 .strip_suffix('…')
                 .map_or(found == expected, |start| found.starts_with(start))
             {
-                wrong += &format!("{line}\n    but with is_standard = {is_standard}: {found}\n");
+                wrong += &format!("{line}\n    but with is_running = {is_running}: {found}\n");
             }
         }
     }
@@ -62,7 +62,7 @@ fn numbers_keep_their_digits() {
         1.5 * 2 → 3.0: DECIMAL(13, 1)
         -5.5 % 2.0 → -1.5: DECIMAL(2, 1)
         1.0 / 4.0 → 0.250000: DECIMAL(8, 6)
-        2.0 / -3.0 → null: DECIMAL(8, 6)! → -0.666667: DECIMAL(8, 6)
+        2.0 / -3.0 → -0.666667: DECIMAL(8, 6)
         0.1 + 2E-1 → 0.30000000000000004: DOUBLE
         9007199254740993 > 9007199254740992.0 → true: BOOLEAN
         1 + 'a' → There is no operator INTEGER + STRING…",
@@ -70,20 +70,20 @@ fn numbers_keep_their_digits() {
 }
 
 #[test]
-fn null_is_false_or_an_error_in_ksqldb_and_unknown_by_the_standard() {
+fn null_is_unknown() {
     check(
-        "n = 1 → false: BOOLEAN → null: BOOLEAN
-        NOT n = 1 → true: BOOLEAN → null: BOOLEAN
-        n + 1 → null: INTEGER! → null: INTEGER
-        n + 1 > 0 OR TRUE → null: BOOLEAN! → true: BOOLEAN
-        2 NOT IN (1, n) → true: BOOLEAN → null: BOOLEAN
+        "n = 1 → null: BOOLEAN
+        NOT n = 1 → null: BOOLEAN
+        n + 1 → null: INTEGER
+        n + 1 > 0 OR TRUE → true: BOOLEAN
+        2 NOT IN (1, n) → null: BOOLEAN
         1 BETWEEN n AND 0 → false: BOOLEAN
         n IS DISTINCT FROM 1 → true: BOOLEAN
         n IS NOT DISTINCT FROM n → true: BOOLEAN
-        'a' + s → anull: STRING → null: STRING
-        'a' || s → a: STRING → null: STRING
-        s LIKE 'a' → null: BOOLEAN! → null: BOOLEAN
-        n = NULL → Nothing can be compared with NULL… → null: BOOLEAN
+        'a' + s → null: STRING
+        'a' || s → null: STRING
+        s LIKE 'a' → null: BOOLEAN
+        n = NULL → null: BOOLEAN
         ARRAY[1 / 0, 2] → [null, 2]: ARRAY<INTEGER>!
         COALESCE(CAST('x' AS INT), 2) → 2: INTEGER!",
     );
@@ -93,7 +93,7 @@ fn null_is_false_or_an_error_in_ksqldb_and_unknown_by_the_standard() {
 fn casts_follow_java() {
     check(
         "CAST(4294967297 AS INT) → null: INTEGER!
-        CAST(ARRAY[4294967297] AS ARRAY<INT>) → [1]: ARRAY<INTEGER>! → null: ARRAY<INTEGER>!
+        CAST(ARRAY[4294967297] AS ARRAY<INT>) → null: ARRAY<INTEGER>!
         CAST(9223372036854775808.5 AS BIGINT) → null: BIGINT!
         CAST(-1.9 AS BIGINT) → -1: BIGINT
         CAST(1E30 AS INT) → null: INTEGER!
@@ -118,9 +118,9 @@ fn values_of_one_list_get_one_type() {
         ARRAY[1, s] → INTEGER and STRING have no common type…
         ARRAY[NULL] → The type of the elements is unknown…
         ARRAY[1] IN (ARRAY['1'], ARRAY['3', NULL], ARRAY[2E0]) → true: BOOLEAN
-        CASE WHEN n > 0 THEN 1 ELSE 2.5 END → The results of CASE have the types… → 2.5: DECIMAL(11, 1)
+        CASE WHEN n > 0 THEN 1 ELSE 2.5 END → 2.5: DECIMAL(11, 1)
         CASE 2 WHEN 1 THEN 'a' WHEN 2 THEN 'b' END → b: STRING
-        rowtime = '5' AND 5 = '5' → INTEGER and STRING cannot be compared by =. → true: BOOLEAN
+        rowtime = '5' AND 5 = '5' → true: BOOLEAN
         rowtime BETWEEN '1970' AND '1970-01-01T00:00:00.005' → true: BOOLEAN
         DATE '2020-01-02' > '2020-01' → true: BOOLEAN",
     );
@@ -133,7 +133,7 @@ fn parts_are_found_by_position_key_and_name() {
         ARRAY[1][0] → null: INTEGER
         MAP('a' := STRUCT(도시 := '서울'))['a']->도시 → 서울: STRING
         STRUCT(city := 1)->citi → There is no field CITI. Did you mean CITY?
-        `n` IS NULL → There is no column `n`. Did you mean N? → true: BOOLEAN
+        `n` IS NULL → true: BOOLEAN
         u.n → There is no source U…
         '서울시' LIKE '_울%' AND 'a%' LIKE 'a!%' ESCAPE '!' AND 'abab' LIKE '%ab' AND 'a' NOT LIKE 'a%a' → true: BOOLEAN",
     );

@@ -26,7 +26,7 @@ impl Operation {
                 other => &other.fields()?.get(*index)?.1,
             },
             Self::Entry(..) | Self::Subscript(_) => self.base()?.element_time_type()?,
-            Self::Cast(value, _) | Self::Convert(value)
+            Self::Cast(value) | Self::Convert(value)
                 if value.ty.as_ref() == Some(ty) || *ty == Type::Timestamp && value.is_in_utc() =>
             {
                 value.times.as_deref()?
@@ -115,11 +115,7 @@ impl Compiler<'_> {
     /// inferred to hold dates or timestamps. A `DATE` operand is widened if that column holds
     /// timestamps. A timestamp literal without a time zone is read in the session's zone.
     pub(crate) fn align_times(&self, nodes: Vec<&mut Node>) -> Result<()> {
-        let times = if self.is_standard() {
-            nodes.iter().find_map(|node| node.implied_time_type())
-        } else {
-            None
-        };
+        let times = nodes.iter().find_map(|node| node.implied_time_type());
         let Some(times) = times.cloned() else {
             return Ok(());
         };

@@ -13,7 +13,7 @@ use ottla_formats::topic::{self, Headers};
 use super::conversion::ConversionState;
 use super::registered::Registry;
 use super::structured::StructuredReader;
-use super::{Format, delimited, kafka};
+use super::{Format, delimited, kafka, null_key};
 use crate::catalog::{Column, Role, Source, SourceWindow};
 use crate::syntax::quoted;
 use crate::{Error, Result, Type, Value};
@@ -70,6 +70,7 @@ pub struct RowReader {
     /// The row position of the `TIMESTAMP` column, and how to parse it.
     time: Option<(usize, RowTime)>,
     window: Option<SourceWindow>,
+    null_key: &'static [u8],
     uses_key: bool,
     gives_key: bool,
 }
@@ -196,6 +197,7 @@ impl RowReader {
             others,
             time,
             window: source.window,
+            null_key: null_key(source),
             gives_key: false,
         })
     }
@@ -369,6 +371,10 @@ impl RowReader {
             ));
         }
 
+        if bytes == self.null_key && self.key.width == 1 {
+            reading.key = vec![Value::Null];
+            return Ok(());
+        }
         reading.key = self
             .key
             .read(bytes, record.headers, reading)

@@ -5,8 +5,9 @@ use ottla_formats::json::{Mapping, Writer};
 use ottla_formats::{DataError, Schema};
 
 use super::registered::SchemaWriter;
-use super::{Format, delimited, kafka};
+use super::{Format, delimited, kafka, null_key};
 use crate::catalog::{Source, SourceWindow};
+use crate::syntax::SourceKind;
 use crate::{Result, Value};
 
 /// Writes the records of one stream or table.
@@ -16,6 +17,8 @@ pub(crate) struct RowWriter {
     key: PayloadWriter,
     value: PayloadWriter,
     pub window: Option<SourceWindow>,
+    /// `None` for a stream, whose records may lack a key.
+    null_key: Option<&'static [u8]>,
 }
 
 /// An encoder of a row's columns into a record's key or value.
@@ -47,6 +50,7 @@ impl RowWriter {
             key,
             value,
             window: source.window,
+            null_key: (source.kind == SourceKind::Table).then(|| null_key(source)),
         })
     }
 
@@ -57,7 +61,14 @@ impl RowWriter {
         window: Option<(i64, i64)>,
         bytes: &mut Vec<u8>,
     ) -> Result<bool, DataError> {
-        let is_written = self.key.write(key, bytes)?;
+        let mut is_written = self.key.write(key, bytes)?;
+        if !is_written
+            && key == [Value::Null]
+            && let Some(null_key) = self.null_key
+        {
+            bytes.extend_from_slice(null_key);
+            is_written = true;
+        }
         let Some((kind, (start, end))) = self.window.zip(window) else {
             return Ok(is_written);
         };

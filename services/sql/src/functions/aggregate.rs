@@ -92,14 +92,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
     AGGREGATE.function("LATEST_BY_OFFSET", "The last value, or the last n. NULL is ignored unless that is turned off.",
         by_offset!(true)),
     AGGREGATE.function("MAX", "The greatest value.",
-        &[form("value # -> #", |binding| Ok(Box::new(MinMax(Greater, binding.rules.is_standard)))).each(COMPARED)]),
+        &[form("value # -> #", |_| Ok(Box::new(MinMax(Greater)))).each(COMPARED)]),
     AGGREGATE.function("MIN", "The least value.",
-        &[form("value # -> #", |binding| Ok(Box::new(MinMax(Less, binding.rules.is_standard)))).each(COMPARED)]),
-    AGGREGATE.function("STDDEV_SAMP",
-        "In a bounded query the same as STDDEV_SAMPLE. In a running query its square, as in ksqlDB.",
-        &[form("x DOUBLE -> DOUBLE", |binding| {
-            Moments::bind(binding, if binding.rules.is_standard { Statistic::Deviation } else { Statistic::Variance })
-        })]),
+        &[form("value # -> #", |_| Ok(Box::new(MinMax(Less)))).each(COMPARED)]),
+    AGGREGATE.function("STDDEV_SAMP", "The same as STDDEV_SAMPLE.",
+        &[form("x DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Deviation))]),
     AGGREGATE.function("STDDEV_SAMPLE", "The standard deviation of a sample.",
         &[form("x DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Deviation))]),
     AGGREGATE.function("SUM", "The sum.", &[form("x # -> #", Sum::bind).each(NUMBERS)]),
@@ -123,7 +120,7 @@ pub(crate) struct Aggregate {
     state_type: Type,
     /// The implied time type of the first argument, if the result is one of its values.
     pub(crate) times: Option<Type>,
-    /// Each distinct input is to be added once. Only the standard rules allow this.
+    /// Each distinct input is to be added once. Only a bounded query does this.
     pub(crate) is_distinct: bool,
     /// `FILTER` and `ORDER BY` of a bounded query, whose planner compiles them.
     pub(crate) filter: Option<Expr>,
@@ -222,12 +219,6 @@ pub(super) trait Aggregator: Debug + Send + Sync {
     fn result(&self, state: &Value) -> Value {
         state.clone()
     }
-
-    /// Explains why no result can be computed from an otherwise valid aggregate state, so that the
-    /// aggregate yields NULL. Returns `None` if there is no such error.
-    fn result_error(&self, _: &Value) -> Option<String> {
-        None
-    }
 }
 
 impl Aggregate {
@@ -256,7 +247,7 @@ impl Aggregate {
             return Err(Error::invalid("Expected an aggregate function."));
         };
 
-        if *distinct && !scope.rules.is_standard {
+        if *distinct && scope.rules.is_running {
             return Err(Error::invalid(
                 "Only a bounded query has DISTINCT. Use COUNT_DISTINCT or COLLECT_SET.",
             ));
@@ -264,7 +255,7 @@ impl Aggregate {
 
         let mut compiler = Compiler::new(scope);
         let function = overload::function(&compiler, name)?;
-        if !scope.rules.is_standard && BOUNDED.iter().any(|bounded| bounded.name == function.name) {
+        if scope.rules.is_running && BOUNDED.iter().any(|bounded| bounded.name == function.name) {
             return Err(Error::not_built(format_args!(
                 "In a running query, {}",
                 function.name
@@ -346,8 +337,7 @@ impl Aggregate {
         &self.ty
     }
 
-    /// Returns the SQL type of the aggregate's intermediate state. As an exception, an integer sum
-    /// that overflows this type is held as a decimal until it fits again.
+    /// Returns the SQL type of the aggregate's intermediate state.
     pub(crate) fn state_type(&self) -> Type {
         self.state_type.clone()
     }
@@ -418,14 +408,6 @@ impl Aggregate {
     /// Returns the aggregate's value for the rows added so far.
     pub(crate) fn result(&self, state: &Value) -> Value {
         self.method.result(state)
-    }
-
-    /// Returns an error message if the aggregate's value does not fit its result type.
-    /// [`Self::result`] gives NULL in that case.
-    pub(crate) fn result_error(&self, state: &Value) -> Option<String> {
-        self.method
-            .result_error(state)
-            .map(|reason| format!("{}: {reason}", self.name))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Function, Implementation, Kind, overload};
@@ -23,7 +22,6 @@ pub(crate) struct BoundCall {
     name: &'static str,
     code: fn(&mut Call<'_>) -> ValueResult,
     takes_null: bool,
-    is_standard: bool,
     arguments: Vec<Node>,
     /// The number of trailing arguments that are lambda bodies.
     lambdas: usize,
@@ -70,11 +68,7 @@ pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Re
 /// Compiles a SQL function call into an expression node, choosing the overload that fits the
 /// arguments.
 fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) -> Result<Node> {
-    scalar_call_node(
-        function,
-        compiler.is_standard(),
-        overload::resolve(compiler, function, arguments)?,
-    )
+    scalar_call_node(function, overload::resolve(compiler, function, arguments)?)
 }
 
 /// Compiles a call of the SQL function `name` on already compiled arguments. It is used for
@@ -87,7 +81,6 @@ pub(crate) fn call_with(
     let function = overload::function(compiler, &Name::new(name))?;
     scalar_call_node(
         function,
-        compiler.is_standard(),
         overload::bind(
             compiler,
             function,
@@ -103,7 +96,6 @@ pub(crate) fn call_with(
 /// the function is scalar.
 fn scalar_call_node(
     function: &Function,
-    is_standard: bool,
     overload::ResolvedCall {
         form,
         arguments,
@@ -119,7 +111,6 @@ fn scalar_call_node(
         name: function.name,
         code,
         takes_null: form.takes_null,
-        is_standard,
         arguments,
         lambdas,
         prepared,
@@ -138,7 +129,7 @@ impl BoundCall {
                 .iter()
                 .find_map(|argument| argument.times.as_deref()),
             "EXPLODE" | "ARRAY_MAX" | "ARRAY_MIN" => self.arguments[0].element_time_type(),
-            _ if *ty != Type::Timestamp || !self.is_standard => None,
+            _ if *ty != Type::Timestamp => None,
             "FROM_UNIXTIME" | "PARSE_TIMESTAMP" => Some(&Type::Timestamp),
             "TIMEZONE" | "CONVERT_TZ" => None,
             _ => self
@@ -254,26 +245,6 @@ impl<'a> Call<'a> {
     /// time zone's offset. A `timestamptz` uses the session's zone, and any other type UTC.
     pub(super) fn clock(&self, index: usize) -> i64 {
         self.zone(index).clock(self.integer(index))
-    }
-
-    /// Returns the function that orders values in this call. Under standard SQL's rules, as opposed
-    /// to ksqlDB's, strings that hold times compare as instants.
-    pub(super) fn comparator(&self) -> fn(&Value, &Value) -> Ordering {
-        if self.bound.is_standard {
-            values::standard_order
-        } else {
-            values::order
-        }
-    }
-
-    /// Tells whether two values are equal by the rules of this call's dialect, which is standard
-    /// SQL or ksqlDB.
-    pub(super) fn are_equal(&self, left: &Value, right: &Value) -> bool {
-        (if self.bound.is_standard {
-            values::are_alike_by_standard
-        } else {
-            values::are_not_distinct
-        })(left, right)
     }
 
     /// Returns an argument in PostgreSQL's text format.

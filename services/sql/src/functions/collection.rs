@@ -5,7 +5,7 @@ use ottla_formats::java;
 
 use super::math::{greatest, least};
 use super::{Call, Category, Function, form};
-use crate::expression::{EvaluationError, ValueResult, fail};
+use crate::expression::{EvaluationError, ValueResult, exceed, fail};
 use crate::{Value, values};
 
 const ARRAY: Category = Category("ARRAY");
@@ -35,9 +35,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ARRAY.function("ARRAY_LENGTH", "The number of elements.",
         &[form("array ARRAY<T> -> INTEGER", |call| Ok((call.array(0).len() as i32).into()))]),
     ARRAY.function("ARRAY_MAX", "The greatest element that is not NULL.",
-        &[form("array ARRAY<T> -> T", |call| Ok(greatest(call, sortable_elements(call)?.iter())))]),
+        &[form("array ARRAY<T> -> T", |call| Ok(greatest(sortable_elements(call)?.iter())))]),
     ARRAY.function("ARRAY_MIN", "The least element that is not NULL.",
-        &[form("array ARRAY<T> -> T", |call| Ok(least(call, sortable_elements(call)?.iter())))]),
+        &[form("array ARRAY<T> -> T", |call| Ok(least(sortable_elements(call)?.iter())))]),
     ARRAY.function("ARRAY_REMOVE", "The elements that differ from the value.",
         &[form("array ARRAY<T>, value T -> ARRAY<T>", |call| {
             let kept = call.array(0).iter().filter(|element| *element != call.value(1));
@@ -137,7 +137,7 @@ fn join(call: &mut Call<'_>) -> ValueResult {
 /// NULL.
 fn sort(call: &mut Call<'_>) -> ValueResult {
     let mut elements = sortable_elements(call)?.to_vec();
-    elements.sort_by(call.comparator());
+    elements.sort_by(values::standard_order);
     let present = elements.partition_point(|element| !element.is_null());
     match call.value(1).as_str().map(str::to_uppercase).as_deref() {
         None | Some("ASC" | "ASCENDING") => {}
@@ -261,7 +261,7 @@ fn transform_map(call: &mut Call<'_>) -> ValueResult {
 fn cube(call: &mut Call<'_>) -> ValueResult {
     let elements = call.array(0);
     if elements.len() > CUBE_ELEMENTS_MAX {
-        return fail(format!(
+        return exceed(format!(
             "the array has more than {CUBE_ELEMENTS_MAX} elements"
         ));
     }

@@ -64,9 +64,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     MATH.function("FLOOR", "The greatest whole number that is not greater.",
         &[form("x # -> #", |call| round_to_whole(call, f64::floor, RoundingMode::Floor)).each(NUMBERS)]),
     MATH.function("GREATEST", "The greatest argument that is not NULL.",
-        &[form("first #, others #... -> #", |call| Ok(greatest(call, call.from(0)))).each(ORDERED).takes_null()]),
+        &[form("first #, others #... -> #", |call| Ok(greatest(call.from(0)))).each(ORDERED).takes_null()]),
     MATH.function("LEAST", "The least argument that is not NULL.",
-        &[form("first #, others #... -> #", |call| Ok(least(call, call.from(0)))).each(ORDERED).takes_null()]),
+        &[form("first #, others #... -> #", |call| Ok(least(call.from(0)))).each(ORDERED).takes_null()]),
     real!("LN", "The natural logarithm.", f64::ln),
     MATH.function("LOG", "The logarithm to a base, or else the natural one.", &[
         form("x DOUBLE -> DOUBLE", |call| Ok(call.double(0).ln().into())),
@@ -112,7 +112,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     CONDITIONAL.function("IFNULL", "The value, or the alternative if the value is NULL.",
         &[form("value T, alternative T -> T", coalesce).takes_null()]),
     CONDITIONAL.function("NULLIF", "NULL if the two are equal, else the first.", &[form("value T, other T -> T", |call| {
-        Ok((!call.are_equal(call.value(0), call.value(1))).then(|| call.value(0).clone()).into())
+        Ok((!values::are_alike_by_standard(call.value(0), call.value(1))).then(|| call.value(0).clone()).into())
     }).takes_null()]),
 
     OTHER.function("AS_VALUE", "The key column itself. In a select list it puts a copy into the record's value.",
@@ -204,18 +204,18 @@ fn whole_decimal(arguments: &[Option<Type>]) -> Result<Type> {
 }
 
 /// Returns the largest of the non-null `values`, or NULL if there is none.
-pub(super) fn greatest<'a>(call: &Call<'_>, values: impl Iterator<Item = &'a Value>) -> Value {
+pub(super) fn greatest<'a>(values: impl Iterator<Item = &'a Value>) -> Value {
     values
         .filter(|value| !value.is_null())
-        .max_by(|a, b| call.comparator()(a, b))
+        .max_by(|a, b| values::standard_order(a, b))
         .cloned()
         .into()
 }
 
-/// Returns the smallest of `values` by the call's comparison rules, or NULL if there are none.
-pub(super) fn least<'a>(call: &Call<'_>, values: impl Iterator<Item = &'a Value>) -> Value {
+/// Returns the smallest of `values`, or NULL if there are none.
+pub(super) fn least<'a>(values: impl Iterator<Item = &'a Value>) -> Value {
     values
-        .min_by(|a, b| call.comparator()(a, b))
+        .min_by(|a, b| values::standard_order(a, b))
         .cloned()
         .into()
 }

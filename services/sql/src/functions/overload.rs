@@ -93,13 +93,11 @@ pub(super) fn bind(
     function: &Function,
     mut arguments: Vec<Argument<'_>>,
 ) -> Result<ResolvedCall> {
-    let is_operator = function.name.len() == 1;
-    let is_standard = compiler.is_standard() || is_operator;
-    let (overload, mut letters) = choose(function, &arguments, is_standard).or_else(|error| {
+    let (overload, mut letters) = choose(function, &arguments).or_else(|error| {
         // If no overload takes `ROWTIME` as a number, retry with it as a timestamp.
         values_mut(&mut arguments)
             .for_each(|node| *node = std::mem::replace(node, Node::NULL).into_instant());
-        choose(function, &arguments, is_standard).map_err(|_| error)
+        choose(function, &arguments).map_err(|_| error)
     })?;
     if IN_UTC.contains(&function.name)
         && let Some(text) = values_mut(&mut arguments)
@@ -153,11 +151,11 @@ pub(super) fn bind(
 
     let ty = match result_type(function, &overload, &nodes, &letters)? {
         Type::Timestamp if is_zoned && overload.form.result.is_none() => Label::Zoned.ty(),
-        // Rounding 9.5 takes another digit. Running queries keep ksqlDB's type, which is stored.
+        // Rounding 9.5 takes another digit.
         Type::Decimal {
             precision: precision @ 1..MAX_PRECISION,
             scale,
-        } if compiler.is_standard() && matches!(function.name, "CEIL" | "FLOOR" | "ROUND") => {
+        } if matches!(function.name, "CEIL" | "FLOOR" | "ROUND") => {
             compiler.effective_type(&Type::Decimal {
                 precision: precision + 1,
                 scale,
@@ -254,35 +252,16 @@ fn result_type(
 }
 
 /// Chooses the SQL function's overload that needs the least conversion of the arguments.
-/// `is_standard` selects PostgreSQL's rules; otherwise ksqlDB's apply, under which a tie is an
-/// error.
-fn choose(
-    function: &Function,
-    arguments: &[Argument<'_>],
-    is_standard: bool,
-) -> Result<(Overload, TypeBindings)> {
+fn choose(function: &Function, arguments: &[Argument<'_>]) -> Result<(Overload, TypeBindings)> {
     let overloads: Vec<Overload> = function.overloads().collect();
     let fits = [Coercion::Exact, Coercion::Implicit, Coercion::Standard];
-    for fit in fits
-        .into_iter()
-        .filter(|fit| is_standard || *fit != Coercion::Standard)
-    {
-        let fitting = overloads
+    for fit in fits {
+        let best = overloads
             .iter()
-            .filter_map(|overload| Some((overload, match_overload(overload, arguments, fit)?)));
-        let mut fitting: Vec<_> = fitting.collect();
-        fitting.sort_by_key(|(overload, _)| parameter_type_rank(overload, arguments));
-
-        let mut fitting = fitting.into_iter();
-        match (fitting.next(), fitting.next()) {
-            (Some(_), Some(_)) if !is_standard => {
-                let call = call_text(function, arguments);
-                return Err(Error::invalid(format!(
-                    "{call} fits several signatures. Cast the arguments to one type."
-                )));
-            }
-            (Some((overload, letters)), _) => return Ok((overload.clone(), letters)),
-            (None, _) => {}
+            .filter_map(|overload| Some((overload, match_overload(overload, arguments, fit)?)))
+            .min_by_key(|(overload, _)| parameter_type_rank(overload, arguments));
+        if let Some((overload, letters)) = best {
+            return Ok((overload.clone(), letters));
         }
     }
 

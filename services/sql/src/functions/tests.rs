@@ -26,15 +26,15 @@ fn example(function: &Function) -> (&'static str, String) {
     (call, rows.trim().replace('\n', "; "))
 }
 
-fn scope(is_standard: bool) -> Scope {
+fn scope(is_running: bool) -> Scope {
     let mut scope = Scope::default();
-    scope.rules.is_standard = is_standard;
+    scope.rules.is_running = is_running;
     scope.push(Column::new(None, "X", Type::Integer));
     scope
 }
 
 fn aggregate(call: &str) -> Aggregate {
-    Aggregate::new(&scope(false), &parse_expression(call).unwrap()).unwrap()
+    Aggregate::new(&scope(true), &parse_expression(call).unwrap()).unwrap()
 }
 
 fn state(aggregate: &Aggregate, rows: impl IntoIterator<Item = (usize, Option<i32>)>) -> Value {
@@ -91,7 +91,7 @@ impl DB for Calls {
 
     fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>> {
         let call = sql.trim_start_matches("SELECT");
-        let rows = rows(call, &scope(false)).or_else(|_| rows(call, &scope(true)))?;
+        let rows = rows(call, &scope(true)).or_else(|_| rows(call, &scope(false)))?;
         Ok(DBOutput::Rows {
             types: Vec::new(),
             rows: rows.into_iter().map(|row| vec![row]).collect(),
@@ -159,12 +159,12 @@ fn a_large_distinct_count_is_near_and_small() {
 #[test]
 fn an_overload_is_chosen_by_the_least_conversion() {
     check(
-        "ROUND(-2.5) → -2: DECIMAL(1, 0) → -2: DECIMAL(2, 0)
-        CEIL(9.5) → 10.0: DECIMAL(2, 1) → 10.0: DECIMAL(3, 1)
+        "ROUND(-2.5) → -2: DECIMAL(2, 0)
+        CEIL(9.5) → 10.0: DECIMAL(3, 1)
         GREATEST(1.5, 10.25) → 10.25: DECIMAL(4, 2)
-        GREATEST(1, rowtime) → GREATEST(INTEGER, BIGINT) fits several signatures… → 5: BIGINT
-        COALESCE(n, rowtime) → There is no COALESCE(INTEGER, BIGINT)… → 5: BIGINT
-        SUBSTRING('abcdef', rowtime) → There is no SUBSTRING(STRING, BIGINT)… → ef: STRING
+        GREATEST(1, rowtime) → 5: BIGINT
+        COALESCE(n, rowtime) → 5: BIGINT
+        SUBSTRING('abcdef', rowtime) → ef: STRING
         TRANSFORM(ARRAY[1], x => TRANSFORM(ARRAY[2], y => x + y)) → [[3]]: ARRAY<ARRAY<INTEGER>>
         FILTER(ARRAY[1], x => x) → Expected a lambda that gives BOOLEAN, but this gives INTEGER.
         UCSE('a') → There is no function UCSE. Did you mean UCASE?

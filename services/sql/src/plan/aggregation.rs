@@ -20,6 +20,8 @@ pub(crate) struct Aggregation {
     pub(crate) grouping: Grouping,
     /// Rows have the key of their group already.
     pub(crate) is_keyed: bool,
+    /// Whether the rows whose key is NULL all reach one task, and so can be a group.
+    pub(crate) groups_nulls: bool,
     /// For the first columns of a row, whether they are needed after its group is known.
     pub kept: Vec<bool>,
     pub window: Option<Window>,
@@ -136,8 +138,10 @@ impl Clauses {
         values: &[(String, Expr)],
         scope: &Scope,
     ) -> Result<Aggregation> {
-        let mut grouping = Grouping::new(scope, &self.group_by, self.outputs(values))?;
         let is_table = plan.kind == SourceKind::Table;
+        let mut input = scope.clone();
+        input.rules.retracts = is_table;
+        let mut grouping = Grouping::new(&input, &self.group_by, self.outputs(values))?;
         if is_table {
             self.check_table(&grouping)?;
         }
@@ -173,6 +177,7 @@ impl Clauses {
         Ok(Aggregation {
             grouping,
             is_keyed,
+            groups_nulls: true,
             kept,
             window: self.window,
             is_final: self.is_final,

@@ -6,7 +6,7 @@ use crate::catalog::{PSEUDO_COLUMNS, Source, WINDOW_BOUNDS, is_reserved};
 use crate::expression::{Column, Scope};
 use crate::format::check_key_type;
 use crate::select::{self, Names};
-use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, quoted};
+use crate::syntax::{Expr, ExprKind, Literal, Name, Query, SelectItem, quoted};
 use crate::{Error, Result, Type, functions};
 
 /// The most streams and tables in one query. A record passes a few processors for each of them,
@@ -26,7 +26,7 @@ impl Relations {
     pub(super) fn new(query: &Query, sources: Vec<Source>) -> Result<Self> {
         let mut relations = Self {
             all: Vec::new(),
-            scope: Scope::default(),
+            scope: Scope::running(),
         };
         for (relation, source) in query.relations().zip(sources) {
             let qualifier = relation.qualifier();
@@ -86,6 +86,62 @@ impl Relations {
     /// equal.
     pub(super) fn qualify(&self, expr: &Expr) -> Result<Expr> {
         self.scope.qualify(expr)
+    }
+
+    /// Returns `query` with its select list's aliases replaced by their expressions in `WHERE`,
+    /// `GROUP BY` and `HAVING`, and likewise the positions in `GROUP BY`. A column hides an alias.
+    pub(super) fn without_aliases(&self, query: &Query) -> Result<Query> {
+        let selected: Vec<_> = query
+            .select
+            .iter()
+            .map_while(|item| match item {
+                SelectItem::Single { expr, .. } => Some(expr),
+                _ => None,
+            })
+            .collect();
+        let mut plain = query.clone();
+        for key in &mut plain.group_by {
+            // `GROUP BY 1` is also ksqlDB's way to put all rows into one group.
+            if let ExprKind::Literal(Literal::Integer(position @ 1..)) = key.kind
+                && !selected.contains(&&*key)
+                && let Some(expr) = selected.get(position as usize - 1)
+                && !expr.walk().any(Expr::is_aggregate_call)
+            {
+                *key = (*expr).clone();
+            }
+        }
+
+        let mut copied_nodes = 0;
+        let clauses = plain.filter.iter_mut().chain(&mut plain.group_by);
+        let mut pending: Vec<_> = clauses.chain(&mut plain.having).collect();
+        while let Some(expr) = pending.pop() {
+            match self.aliased(query, expr) {
+                Some(meant) => {
+                    copied_nodes += meant.walk().count();
+                    select::check_copies(copied_nodes, expr)?;
+                    *expr = meant.clone();
+                }
+                None => pending.extend(expr.operands_mut()),
+            }
+        }
+        Ok(plain)
+    }
+
+    /// Returns the selected expression whose alias `expr` is, unless a column has that name.
+    fn aliased<'a>(&self, query: &'a Query, expr: &Expr) -> Option<&'a Expr> {
+        let ExprKind::Column { source: None, name } = &expr.kind else {
+            return None;
+        };
+        if self.scope.resolve(None, name).is_ok() {
+            return None;
+        }
+        query.select.iter().find_map(|item| match item {
+            SelectItem::Single {
+                expr,
+                alias: Some(alias),
+            } if alias.text == name.text => Some(expr),
+            _ => None,
+        })
     }
 
     /// Resolves the key expressions of `GROUP BY` or `PARTITION BY`, prefixing each column with its

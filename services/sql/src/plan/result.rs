@@ -4,7 +4,7 @@ use super::aggregation::window_bound_index;
 use super::relations::Relations;
 use super::{Plan, Target, comma_separated, type_of};
 use crate::catalog::{Column, Role, Source};
-use crate::expression::Scope;
+use crate::expression::{Scope, widen};
 use crate::syntax::{Expr, ExprKind, Literal, quoted};
 use crate::{Error, Result, Type};
 
@@ -114,11 +114,7 @@ impl Selection {
 
         plan.steps
             .push(format!("PROJECT {}", comma_separated(&plan.columns)));
-        if let Target::Existing(sink) = target {
-            check_matches_sink(plan, sink)
-        } else {
-            Ok(())
-        }
+        Ok(())
     }
 }
 
@@ -135,11 +131,20 @@ fn widens_losslessly(expr: &Expr, from: &Type, to: &Type) -> bool {
     matches!(to, Type::Decimal { precision, scale } if places <= *scale && digits <= precision - scale)
 }
 
-/// Fails unless the query's columns and window match those of the existing sink.
-fn check_matches_sink(plan: &Plan, sink: &Source) -> Result<()> {
+/// Fails unless the query's columns and window match those of the existing sink. A decimal may have
+/// the digit more that rounding adds; the query stops if a value needs it.
+pub(crate) fn check_matches_sink(plan: &Plan, sink: &Source) -> Result<()> {
     let name = quoted(&sink.name);
     let wanted = || sink.keys().chain(sink.values());
-    let message = if !plan.columns.iter().eq(wanted()) {
+    let fits = |(own, wanted): (&Column, &Column)| {
+        let room = wanted.with_carry();
+        let is_within = widen(&own.ty, &room.ty).is_some_and(|ty| ty == room.ty);
+        own == wanted
+            || (room != *wanted && is_within && (&own.name, &own.role) == (&room.name, &room.role))
+    };
+    let has_columns =
+        plan.columns.len() == wanted().count() && plan.columns.iter().zip(wanted()).all(fits);
+    let message = if !has_columns {
         format!(
             "The query gives ({}), but {name} has ({}).",
             comma_separated(&plan.columns),

@@ -1,5 +1,6 @@
 //! An aggregation of a plan, as operations of Streams. A store holds the states of its functions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::Evaluator;
 use super::row::{Key, Row};
 use super::topology::{Flow, RESULT_STORE, TopologyAssembler};
 use crate::Value;
-use crate::expression::{Context, Expression};
+use crate::catalog::Creation;
+use crate::expression::{Context, Expression, coerce};
 use crate::functions::Aggregate;
 use crate::plan::Aggregation;
 use crate::syntax::{Window, WindowKind};
@@ -86,15 +88,16 @@ fn add_aggregation_unchecked(
     flow: Flow,
 ) -> KStream<Key, Row> {
     let [selector, keeper, initializer, adder, subtractor] = [(); 5].map(|()| finisher.clone());
-    let initial = move || initializer.initial();
-    let add = move |_: &Key, row: &Row, states| adder.update_states(states, row, Aggregate::add);
+    let is_table = !matches!(flow, Flow::Events(_));
+    let initial = move || initializer.initial(is_table);
+    let add = move |_: &Key, row: &Row, states| adder.update_states(states, row, Aggregate::add, 1);
     let Flow::Events(events) = flow else {
         let rows = assembly.select(flow, "Rows", move |row| keeper.kept(row));
         let groups = rows
             .named(GROUP_BY)
             .group_by(move |_, row| (selector.key(row), row.clone()));
         let undo = move |_: &Key, row: &Row, states| {
-            subtractor.update_states(states, row, Aggregate::undo)
+            subtractor.update_states(states, row, Aggregate::undo, -1)
         };
         return finisher.emit(
             &groups
@@ -110,7 +113,12 @@ fn add_aggregation_unchecked(
     };
     let store =
         Materialized::from(RESULT_STORE).retention(duration(window.retention_ms.unwrap_or(0)));
-    let grace = duration(grace_ms(window, aggregation.is_final));
+    let creation = assembly.plan.creation;
+    let grace = duration(grace_ms(window, aggregation.is_final, creation));
+    let is_open = window.grace_ms.is_none() && !aggregation.is_final;
+    let open_until_ms = creation
+        .filter(|_| is_open)
+        .map_or(0, Creation::open_until_ms);
     let (size_ms, advance_ms) = match window.kind {
         WindowKind::Tumbling { size_ms } => (size_ms, size_ms),
         WindowKind::Hopping {
@@ -118,8 +126,11 @@ fn add_aggregation_unchecked(
             advance_ms,
         } => (size_ms, advance_ms),
         WindowKind::Session { gap_ms } => {
-            let sessions = groups
-                .windowed_by(SessionWindows::of_inactivity_gap(duration(gap_ms)).grace(grace));
+            let sessions = groups.windowed_by(
+                SessionWindows::of_inactivity_gap(duration(gap_ms))
+                    .grace(grace)
+                    .open_until(open_until_ms),
+            );
             let table = sessions
                 .materialized(store)
                 .aggregate(initial, add, move |_, a, b| subtractor.merge(a, b));
@@ -131,8 +142,11 @@ fn add_aggregation_unchecked(
         }
     };
 
-    let windows = groups
-        .windowed_by(TimeWindows::hopping(duration(size_ms), duration(advance_ms)).grace(grace));
+    let windows = groups.windowed_by(
+        TimeWindows::hopping(duration(size_ms), duration(advance_ms))
+            .grace(grace)
+            .open_until(open_until_ms),
+    );
     finisher.emit_windows(
         &windows.materialized(store).aggregate(initial, add),
         Suppressed::until_window_closes(),
@@ -140,26 +154,26 @@ fn add_aggregation_unchecked(
 }
 
 /// Returns the error message of a row whose aggregation has failed, or `None` for any other row.
-/// The message is stored as an extra value after the row's `width` regular values.
+/// The message is the last of the values that follow the row's `width` regular ones.
 fn failure_message(row: &Row, width: usize) -> Option<&str> {
-    row.0.as_ref()?.get(width)?.as_str()
+    row.0.as_ref()?.get(width..)?.last()?.as_str()
 }
 
-/// Returns the window's grace period. The default is 0 with `EMIT FINAL`, and otherwise one day
-/// minus the window's size, but at least 0.
-pub(super) fn grace_ms(window: Window, is_final: bool) -> i64 {
-    window.grace_ms.unwrap_or(if is_final {
-        0
-    } else {
-        (DAY_MS - size_ms(window)).max(0)
+/// Returns the window's grace period. The default is 0 with `EMIT FINAL`, and otherwise the
+/// retention of the result.
+pub(super) fn grace_ms(window: Window, is_final: bool, creation: Option<Creation>) -> i64 {
+    window.grace_ms.unwrap_or(match creation {
+        _ if is_final => 0,
+        Some(creation) => creation.retention_ms,
+        None => (DAY_MS - size_ms(window)).max(0),
     })
 }
 
 /// Returns how long the state store keeps a window, in stream time from the window's start. That is
 /// at least its size plus its grace period. `is_final` is true for `EMIT FINAL`.
-pub(crate) fn retention_ms(window: Window, is_final: bool) -> i64 {
+pub(crate) fn retention_ms(window: Window, is_final: bool, creation: Option<Creation>) -> i64 {
     size_ms(window)
-        .saturating_add(grace_ms(window, is_final))
+        .saturating_add(grace_ms(window, is_final, creation))
         .max(window.retention_ms.unwrap_or(0))
 }
 
@@ -197,20 +211,32 @@ impl SharedAggregation {
     /// Groups a stream's rows by the `GROUP BY` key, dropping null rows. The stream is rekeyed
     /// unless that is already its key.
     fn group(&self, events: &KStream<Key, Row>) -> KGroupedStream<Key, Row> {
-        if self.0.aggregation.is_keyed {
-            return events
-                .filter(|key, row| !row.is_null() && !key.values.contains(&Value::Null))
-                .group_by_key();
-        }
         let this = self.clone();
         let events = events.filter(|_, row| !row.is_null());
+        if self.0.aggregation.is_keyed {
+            return events.group_in_place(move |key| this.key_in_place(key));
+        }
         let keyed =
             events.map(move |_, row| (this.key(&row), Row(row.0.map(|row| this.kept(row)))));
         keyed.named(GROUP_BY).group_by_key()
     }
 
-    /// Computes a row's `GROUP BY` key. If any part is NULL, logs that and returns the null key, so
-    /// that the row is left out.
+    /// Returns the group of a record that has the `GROUP BY` key already, or the null key to leave
+    /// it out.
+    fn key_in_place(&self, key: Key) -> Key {
+        if !key.is_null() && key.values != [Value::Null] {
+            return key;
+        } else if self.0.aggregation.groups_nulls {
+            return Key::of(vec![Value::Null]);
+        }
+        self.0.evaluator.report(
+            "A row without a key is left out. Create the query again to make such rows a group."
+                .to_owned(),
+        );
+        Key::default()
+    }
+
+    /// Computes a row's `GROUP BY` key.
     fn key(&self, row: &Row) -> Key {
         let AggregationInner {
             aggregation,
@@ -221,19 +247,8 @@ impl SharedAggregation {
             return Key::of(vec![true.into()]);
         }
 
-        let values = evaluator.all(
-            &aggregation.grouping.keys,
-            row.0.as_deref().unwrap_or_default(),
-        );
-        let Some(null) = values.iter().position(Value::is_null) else {
-            return Key::of(values);
-        };
-
-        evaluator.report(format!(
-            "A row is left out, since expression {} of GROUP BY is NULL.",
-            null + 1
-        ));
-        Key::default()
+        let row = row.0.as_deref().unwrap_or_default();
+        Key::of(evaluator.all(&aggregation.grouping.keys, row))
     }
 
     /// Shrinks a row to the values that the aggregation still needs once the group key is computed.
@@ -249,28 +264,44 @@ impl SharedAggregation {
         row
     }
 
-    /// Returns a row with the initial state of each aggregate.
-    fn initial(&self) -> Row {
-        Row::of(self.aggregates().iter().map(Aggregate::initial).collect())
+    /// Returns a row with the initial state of each aggregate. Over a table the number of the
+    /// group's rows follows, since a group without rows has to be deleted.
+    fn initial(&self, is_table: bool) -> Row {
+        let mut states: Vec<_> = self.aggregates().iter().map(Aggregate::initial).collect();
+        if is_table {
+            states.push(Value::Int64(0));
+        }
+        Row::of(states)
     }
 
     /// Applies `row` to a group's aggregate `states`, calling `apply` for each aggregate, and
-    /// returns the new states. A failure is reported as an extra last element holding the error
-    /// message, which later fails the query.
-    fn update_states(&self, mut states: Row, row: &Row, apply: UpdateFn) -> Row {
+    /// returns the new states. The group gains `more_rows`. A failure is reported as an extra last
+    /// element holding the error message, which later fails the query.
+    fn update_states(&self, mut states: Row, row: &Row, apply: UpdateFn, more_rows: i64) -> Row {
+        let evaluator = &self.0.evaluator;
         // A shorter row was not written by this query, but by another producer of its topic.
         let row = row
             .0
             .as_ref()
             .filter(|row| row.len() >= self.0.aggregation.kept.len());
-        if let Some((row, states)) = row.zip(states.0.as_mut()) {
-            let mut all = self.aggregates().iter().zip(states.iter_mut());
-            let outcome = self
-                .0
-                .evaluator
-                .run(|cx| all.try_for_each(|(aggregate, state)| apply(aggregate, state, row, cx)));
-            states.extend(outcome.err().map(Value::from));
+        let Some((row, values)) = row.zip(states.0.as_mut()) else {
+            return states;
+        };
+        if let Some(Value::Int64(rows)) = values.get_mut(self.aggregates().len()) {
+            *rows += more_rows;
+            if *rows == 0 {
+                return Row::NULL;
+            }
         }
+
+        let mut row = Cow::from(row);
+        if evaluator.row_types.is_some() {
+            evaluator.widen(row.to_mut());
+        }
+        let mut all = self.aggregates().iter().zip(values.iter_mut());
+        let outcome = evaluator
+            .run(|cx| all.try_for_each(|(aggregate, state)| apply(aggregate, state, &row, cx)));
+        values.extend(outcome.err().map(Value::from));
         states
     }
 
@@ -312,10 +343,11 @@ impl SharedAggregation {
         row.resize(aggregation.grouping.keys.len(), Value::Null);
         let states = states.padded(self.aggregates().len());
         for (aggregate, state) in self.aggregates().iter().zip(&states) {
-            row.push(aggregate.result(state));
-            if let Some(message) = aggregate.result_error(state) {
-                evaluator.report(message);
-            }
+            let result = aggregate.result(state);
+            row.push(match evaluator.row_types {
+                Some(_) => coerce(result.clone(), aggregate.ty()).unwrap_or(result),
+                None => result,
+            });
         }
 
         row.extend(

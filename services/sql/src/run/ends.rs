@@ -1,16 +1,18 @@
 //! The two ends of a topology: records become rows, and rows become records.
 
+use bigdecimal::{BigDecimal, ToPrimitive as _};
 use ottla_client::ConsumerRecord;
 use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Result};
 
+use super::misfits::Misfits;
 use super::row::{Key, Row};
 use super::{Environment, Evaluator, Incident};
-use crate::catalog::{Column, Settings, Source};
-use crate::expression::overflows_by_one_digit;
-use crate::format::{ReadError, RowReader, RowTime, RowWriter};
-use crate::plan::Input;
+use crate::catalog::{Column, PersistentQuery, Settings, Source};
+use crate::expression::coerce;
+use crate::format::{ReadError, Reading, RowReader, RowTime, RowWriter};
+use crate::plan::{Input, Plan};
 use crate::syntax::quoted;
-use crate::{Value, values};
+use crate::{Type, Value, values};
 
 /// The decoder at a topology's source, which turns one input topic's records into keys, rows and
 /// timestamps.
@@ -18,6 +20,9 @@ pub(super) struct SourceDecoder {
     rows: RowReader,
     /// Reads no more than the column of the time, if there is one.
     times: Option<RowReader>,
+    misfits: Option<Misfits>,
+    /// The window by which the NULL key of a joined table differs from those of the other tables.
+    null_mark: Option<(i64, i64)>,
     environment: Environment,
     /// The kinds of errors that end the query.
     fails_on_time: bool,
@@ -44,10 +49,63 @@ impl SourceDecoder {
                 .as_ref()
                 .map(|_| reader(&[]))
                 .transpose()?,
+            misfits: None,
+            null_mark: None,
             environment: environment.clone(),
             fails_on_time: settings.flag("ksql.timestamp.throw.on.invalid") == Some(true),
             fails_on_bytes: settings.flag("ksql.fail.on.deserialization.error") == Some(true),
         })
+    }
+
+    /// Has the decoder of a persistent query's `input` ask for wider columns, instead of skipping a
+    /// record that does not fit inferred ones.
+    pub(super) fn widening(self, input: &Input) -> crate::Result<Self> {
+        let misfits = Misfits::new(input, self.environment.registry.clone())?;
+        Ok(Self { misfits, ..self })
+    }
+
+    /// Keeps the row of a table's NULL group from matching that of another input. `index` is the
+    /// position of this table among the inputs of a join.
+    pub(super) fn joined_as(self, index: usize) -> Self {
+        let mark = -1 - index as i64;
+        Self {
+            null_mark: Some((mark, mark)),
+            ..self
+        }
+    }
+
+    /// Reads a record that has failed with `error`, if its columns were only inferred. Fails if
+    /// they have to be widened first. Returns `None` if the record is unreadable.
+    fn read_misfit(
+        &self,
+        raw: &ConsumerRecord,
+        error: &ReadError,
+        row: &mut Vec<Value>,
+    ) -> Result<Option<Reading>> {
+        let Some(misfits) = self.misfits.as_ref().filter(|_| !error.is_transient) else {
+            return Ok(None);
+        };
+        let wider = misfits.wider_columns(&raw.into());
+        if !wider.is_empty() {
+            let topic = raw.topic.to_string();
+            let incident = Incident::TooNarrow { topic, wider };
+            let sentence = format!("{incident}; declare them by CREATE STREAM");
+            (self.environment.log)(incident);
+            return Err(ErrorKind::Processing.because(sentence));
+        }
+
+        if self.fails_on_bytes {
+            return Ok(None);
+        }
+        let reading = misfits.read(&raw.into(), row);
+        if reading.is_some() {
+            let message = format!(
+                "{}-{} at offset {}: a value is NULL, since it is of another kind than its column: {}",
+                raw.topic, raw.partition, raw.offset, error.message
+            );
+            (self.environment.log)(Incident::Failed { message });
+        }
+        Ok(reading)
     }
 
     /// Logs a record that cannot be decoded, and returns `Ok` to skip it unless the query is set to
@@ -100,19 +158,24 @@ impl Decoder<Key, Row> for SourceDecoder {
 
     fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<Key, Row>>> {
         let mut values = Vec::new();
-        match self.rows.read(&raw.into(), &mut values) {
-            Ok(reading) => Ok(Some(Record {
-                key: Key {
-                    values: reading.key,
-                    window: reading.window,
-                    route: None,
-                },
-                value: Row((!reading.is_tombstone).then_some(values)),
-                timestamp: reading.timestamp_ms,
-                headers: raw.headers.clone(),
-            })),
-            Err(error) => self.handle_read_error(raw, error).map(|()| None),
-        }
+        let reading = match self.rows.read(&raw.into(), &mut values) {
+            Ok(reading) => reading,
+            Err(error) => match self.read_misfit(raw, &error, &mut values)? {
+                Some(reading) => reading,
+                None => return self.handle_read_error(raw, error).map(|()| None),
+            },
+        };
+        let null_mark = self.null_mark.filter(|_| reading.key == [Value::Null]);
+        Ok(Some(Record {
+            key: Key {
+                values: reading.key,
+                window: reading.window.or(null_mark),
+                route: None,
+            },
+            value: Row((!reading.is_tombstone).then_some(values)),
+            timestamp: reading.timestamp_ms,
+            headers: raw.headers.clone(),
+        }))
     }
 }
 
@@ -135,55 +198,110 @@ impl Encoder<Key, Row> for RowWriter {
     }
 }
 
-/// A check that fails an `INSERT INTO` if rounding makes a decimal overflow its column, as when
-/// 9.99 becomes 10.0. The target stream's readers would otherwise skip the record. Streams created
-/// by a query are exempt, since their readers accept such values.
+/// Converts a query's rows to the column types of its result, where those differ from the types
+/// that it computes. A stored result keeps its types, and so does the target of `INSERT INTO`.
 #[derive(Clone)]
-pub(super) struct DecimalOverflowCheck {
-    stream: String,
-    /// The columns with decimals, by position among the key's columns followed by the value's.
-    columns: Vec<(usize, Column)>,
+pub(super) struct SinkTypes {
+    sink: String,
+    /// The columns to convert, by position among the key's columns followed by the value's. Each
+    /// has the type that the query computes too.
+    columns: Vec<(usize, Column, Type)>,
     key_width: usize,
+    is_derived: bool,
 }
 
-impl DecimalOverflowCheck {
-    /// Creates the check that fails an `INSERT INTO` when rounding has made a decimal too long for
-    /// the sink's column. Returns `None` if the sink needs no check.
-    pub(super) fn new(sink: &Source) -> Option<Self> {
-        let all = sink.keys().chain(sink.values()).cloned().enumerate();
-        let columns: Vec<_> = all
-            .filter(|(_, column)| column.ty.with_carry() != column.ty)
+impl SinkTypes {
+    /// Returns `None` if the rows of `plan` need no conversion.
+    pub(super) fn new(plan: &Plan, query: &PersistentQuery) -> Option<Self> {
+        let sink = &query.sink;
+        let pairs = sink.keys().chain(sink.values()).zip(&plan.columns);
+        let columns: Vec<_> = pairs
+            .enumerate()
+            .filter(|(_, (stored, computed))| {
+                stored.ty != computed.ty
+                    || (query.is_widened && stored.ty.has_leaf(Type::is_number))
+            })
+            .map(|(position, (stored, computed))| (position, stored.clone(), computed.ty.clone()))
             .collect();
-        let is_needed = !sink.is_derived && !columns.is_empty();
-        is_needed.then(|| Self {
-            stream: sink.name.clone(),
+        (query.writes_sink() && !columns.is_empty()).then(|| Self {
+            sink: sink.name.clone(),
             columns,
             key_width: sink.keys().count(),
+            is_derived: sink.is_derived,
         })
     }
 
-    /// Passes a row through if its `DECIMAL` values fit the target stream's columns. Fails if
-    /// rounding has added a digit too many, as when 9.99 becomes 10.0 in a `DECIMAL(2, 1)`.
-    pub(super) fn check_decimals_fit(
-        &self,
-        key: &Key,
-        row: Row,
-    ) -> std::result::Result<Row, String> {
-        for (position, column) in &self.columns {
-            let value = match position.checked_sub(self.key_width) {
-                Some(position) => row.0.as_ref().and_then(|values| values.get(position)),
-                None => key.values.get(*position),
+    /// Converts the values of a row. Fails if one of them, or of the key, does not fit.
+    pub(super) fn apply(&self, key: &Key, mut row: Row) -> std::result::Result<Row, String> {
+        for (position, column, computed) in &self.columns {
+            let Some(position) = position.checked_sub(self.key_width) else {
+                if let Some(value) = key.values.get(*position) {
+                    self.convert(value, column, computed)?;
+                }
+                continue;
             };
-            if let Some(value) = value.filter(|value| overflows_by_one_digit(value, &column.ty)) {
-                return Err(format!(
-                    "{} does not fit the column {column} of {}; insert into a stream that has {} there",
-                    values::text(value, &column.ty),
-                    quoted(&self.stream),
-                    column.ty.with_carry()
-                ));
+            if let Some(value) = row.0.as_mut().and_then(|values| values.get_mut(position)) {
+                *value = self.convert(value, column, computed)?;
             }
         }
         Ok(row)
+    }
+
+    fn convert(
+        &self,
+        value: &Value,
+        column: &Column,
+        computed: &Type,
+    ) -> std::result::Result<Value, String> {
+        // The readers of a query's result take the digit that rounding adds.
+        let ty = if self.is_derived {
+            column.ty.with_carry()
+        } else {
+            column.ty.clone()
+        };
+        narrow(value, &ty).ok_or_else(|| {
+            format!(
+                "{} does not fit the column {column} of {}. Create it again, with the type {computed}",
+                values::text(value, computed),
+                quoted(&self.sink)
+            )
+        })
+    }
+}
+
+/// Converts `value` to `ty`, or returns `None` if that would change a number in it.
+fn narrow(value: &Value, ty: &Type) -> Option<Value> {
+    let whole = || {
+        let number = values::to_decimal(value).filter(BigDecimal::is_integer)?;
+        number.to_i64()
+    };
+    match (value, ty) {
+        (Value::Null, _) => Some(Value::Null),
+        (_, Type::BigInt) => value.as_i64().or_else(whole).map(Value::Int64),
+        (_, Type::Integer) => value
+            .as_i64()
+            .or_else(whole)?
+            .try_into()
+            .ok()
+            .map(Value::Int32),
+        (Value::Array(values), Type::Array(ty)) => {
+            let values = values.iter().map(|value| narrow(value, ty));
+            values.collect::<Option<_>>().map(Value::Array)
+        }
+        (Value::Map(entries), Type::Map(_, ty)) => {
+            let entries = entries
+                .iter()
+                .map(|(key, value)| Some((key.clone(), narrow(value, ty)?)));
+            entries.collect::<Option<_>>().map(Value::Map)
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            let values = values
+                .iter()
+                .zip(fields)
+                .map(|(value, (_, ty))| narrow(value, ty));
+            values.collect::<Option<_>>().map(Value::Struct)
+        }
+        _ => coerce(value.clone(), ty),
     }
 }
 

@@ -9,7 +9,7 @@ use super::aggregation::{DAY_MS, duration};
 use super::row::{Key, Row};
 use super::topology::{Flow, TopologyAssembler};
 use crate::Value;
-use crate::catalog::SourceWindow;
+use crate::catalog::{Creation, SourceWindow};
 use crate::expression::Expression;
 use crate::format::PayloadWriter;
 use crate::plan::{JoinStep, Side, Strategy};
@@ -50,7 +50,7 @@ pub(super) fn join(
             Flow::Events(join_streams(
                 &name,
                 kind,
-                windows(within),
+                windows(within, assembly.plan.creation),
                 [&left, &right],
                 joined,
             ))
@@ -64,7 +64,8 @@ pub(super) fn join(
                 }
                 _ => left.left_join_table(&right, move |left, right| joined(Some(left), right)),
             };
-            Flow::Events(events.with_table_history(assembly.plan.inputs[index].source.is_derived))
+            let is_derived = assembly.plan.inputs[index].source.is_derived;
+            Flow::Events(events.with_table_history(is_derived, assembly.backlog_end_ms))
         }
         Strategy::Tables => {
             let left = table(left, &step.left, "left");
@@ -103,6 +104,7 @@ fn joiner(
             values.extend_from_slice(row.and_then(|row| row.0.as_deref()).unwrap_or_default());
             values.resize(end, Value::Null);
         }
+        evaluator.widen(&mut values);
 
         if right
             .and(condition.as_ref())
@@ -156,14 +158,19 @@ fn join_tables(
 }
 
 /// Converts a stream-stream join's `WITHIN` clause to its join windows. Without `GRACE PERIOD`,
-/// records are kept for a day, and an outer join emits an unmatched record at once.
-fn windows(within: Within) -> JoinWindows {
+/// records are kept as long as the result, and are reported as unmatched when their window ends.
+fn windows(within: Within, creation: Option<Creation>) -> JoinWindows {
     let windows = JoinWindows::of_time_difference(Duration::ZERO)
         .before(duration(within.before_ms))
         .after(duration(within.after_ms));
-    match within.grace_ms {
-        Some(grace_ms) => windows.grace(duration(grace_ms)),
-        None => windows
+    match (within.grace_ms, creation) {
+        (Some(grace_ms), _) => windows.grace(duration(grace_ms)),
+        (None, Some(creation)) => windows
+            .grace(duration(creation.retention_ms))
+            .open_until(creation.open_until_ms())
+            .unmatched_at_end(),
+        // A streams group refuses other stores than those that the query was created with.
+        (None, None) => windows
             .grace(duration(
                 DAY_MS.saturating_sub(within.before_ms.saturating_mul(2)),
             ))

@@ -13,7 +13,7 @@ use super::ends::SourceDecoder;
 use super::row::{Key, Row};
 use super::topology::{RECORD_BYTES_MAX, ROW_BYTES_MAX};
 use super::{Environment, Incident, Job};
-use crate::catalog::{CLOCK_DELAY, Catalog, Settings, TABLE_ROWS};
+use crate::catalog::{CLOCK_DELAY, Catalog, Creation, Settings, TABLE_ROWS};
 use crate::plan::{Plan, Strategy, Target};
 use crate::syntax::{Query, SourceKind, Window, WindowKind};
 use crate::{Error, ErrorKind, Result, Type, Value};
@@ -84,6 +84,7 @@ impl PushQuery {
             &[],
             Target::Client,
             settings,
+            Some(Creation::of_push_query((environment.now_ms)())),
         )?;
         let Job {
             topology,
@@ -238,7 +239,7 @@ impl PushQuery {
     /// for other queries, or before the first record.
     pub fn next_close_ms(&self) -> Option<i64> {
         let (window, now) = self.final_window.zip(self.stream_time())?;
-        let grace_ms = grace_ms(window, true);
+        let grace_ms = grace_ms(window, true, None);
         let open = now.saturating_sub(grace_ms).max(0);
         let end = match window.kind {
             WindowKind::Tumbling { size_ms } => (open - open % size_ms).saturating_add(size_ms),
@@ -362,10 +363,13 @@ impl Clock {
             Strategy::Streams(within) => Some(within.grace_ms.unwrap_or(DAY_MS)),
             _ => None,
         });
-        let of_window = plan
-            .aggregation
-            .as_ref()
-            .and_then(|aggregation| Some(grace_ms(aggregation.window?, aggregation.is_final)));
+        let of_window = plan.aggregation.as_ref().and_then(|aggregation| {
+            Some(grace_ms(
+                aggregation.window?,
+                aggregation.is_final,
+                plan.creation,
+            ))
+        });
 
         let looks_up = plan
             .joins

@@ -8,6 +8,7 @@ use ottla_streams::ErrorKind;
 use ottla_streams::state::Stores;
 
 use super::aggregation::{GroupKey, SharedAggregation};
+use super::ends::SinkTypes;
 use super::row::{Key, Row};
 use super::topology::RESULT_STORE;
 use crate::catalog::{Column, Role, Source, SourceWindow, WINDOW_BOUNDS};
@@ -28,6 +29,7 @@ type Entries = Vec<(Key, Row, i64)>;
 #[derive(Clone)]
 pub struct Materialization {
     rows: StoreContents,
+    types: Option<SinkTypes>,
     writer: RowWriter,
 }
 
@@ -56,9 +58,14 @@ pub struct Lookup {
 impl Materialization {
     /// Creates the converter from `table`'s state store entries to records. `rows` says what the
     /// store holds.
-    pub(super) fn new(table: &Source, rows: StoreContents) -> Result<Self> {
+    pub(super) fn new(
+        table: &Source,
+        rows: StoreContents,
+        types: Option<SinkTypes>,
+    ) -> Result<Self> {
         Ok(Self {
             rows,
+            types,
             writer: RowWriter::new(&Self::source(table))?,
         })
     }
@@ -197,6 +204,15 @@ impl Materialization {
             StoreContents::Aggregates(finisher) => {
                 finisher.check_failure(finisher.finish(key, row))?.0
             }
+        };
+        let row = match &self.types {
+            Some(types) => {
+                types
+                    .apply(key, Row(row))
+                    .map_err(ottla_streams::Error::processing)?
+                    .0
+            }
+            None => row,
         };
         let Some(values) = row else { return Ok(None) };
         let record = self

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
 
 use super::aggregation::{SharedAggregation, aggregate};
-use super::ends::{DecimalOverflowCheck, SourceDecoder, TimestampAssigner};
+use super::ends::{SinkTypes, SourceDecoder, TimestampAssigner};
 use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, StoreContents};
 use super::{Environment, Evaluator, joins};
-use crate::catalog::{PersistentQuery, Purpose, Settings, SinkOrder};
+use crate::catalog::{OFFSET_RESET, PersistentQuery, Purpose, Settings, SinkOrder, TABLE_ROWS};
 use crate::expression::{Context, Expression};
 use crate::format::{PayloadWriter, RowWriter};
 use crate::plan::Plan;
@@ -58,6 +58,9 @@ pub(super) struct TopologyAssembler<'a> {
     pub builder: StreamsBuilder,
     pub plan: &'a Plan,
     pub(crate) evaluator: Evaluator,
+    /// The time up to which the changes of a joined table count for older events too.
+    pub backlog_end_ms: Option<i64>,
+    is_persistent: bool,
     settings: &'a Settings,
 }
 
@@ -69,13 +72,24 @@ impl Job {
         query: &PersistentQuery,
         environment: &Environment,
     ) -> Result<Self> {
-        let assembly = TopologyAssembler::new(plan, &query.settings, environment);
+        let mut assembly = TopologyAssembler::new(plan, &query.settings, environment);
+        assembly.is_persistent = true;
+        if query.is_widened {
+            assembly.evaluator.row_types = Some(plan.row_types().into());
+        }
+        let meets_backlog = query.settings.get(OFFSET_RESET) == Some("earliest")
+            && query.settings.get(TABLE_ROWS).is_none();
+        if meets_backlog {
+            assembly.backlog_end_ms = plan.creation.map(|creation| creation.at_ms);
+        }
+
+        let types = SinkTypes::new(plan, query);
         let mut result = assembly.result(query.purpose == Purpose::Keep)?;
         if query.purpose != Purpose::Keep {
-            if let Some(check) = DecimalOverflowCheck::new(&query.sink) {
+            if let Some(types) = types.clone() {
                 result = result
-                    .named("Carry")
-                    .try_map_values(move |key, row| check.check_decimals_fit(key, row));
+                    .named("Types")
+                    .try_map_values(move |key, row| types.apply(key, row));
             }
 
             if let Some(stamper) = TimestampAssigner::new(&query.sink, &assembly.evaluator)? {
@@ -110,7 +124,7 @@ impl Job {
                     width: plan.values.len(),
                 },
             };
-            Materialization::new(&query.sink, rows)
+            Materialization::new(&query.sink, rows, types)
         });
         let mut topology = assembly.builder.build();
         if plan.kind == SourceKind::Table {
@@ -158,6 +172,8 @@ impl<'a> TopologyAssembler<'a> {
             builder: StreamsBuilder::new(),
             plan,
             evaluator: Evaluator::new(environment),
+            backlog_end_ms: None,
+            is_persistent: false,
             settings,
         }
     }
@@ -197,12 +213,18 @@ impl<'a> TopologyAssembler<'a> {
     /// start.
     fn input(&self, index: usize, is_kept: bool) -> Result<Flow> {
         let input = &self.plan.inputs[index];
-        let inlet = SourceDecoder::new(
+        let mut inlet = SourceDecoder::new(
             input,
             self.plan.needs_whole_key(index),
             self.settings,
             &self.evaluator.environment,
         )?;
+        if self.is_persistent {
+            inlet = inlet.widening(input)?;
+        }
+        if input.source.kind == SourceKind::Table && !self.plan.joins.is_empty() {
+            inlet = inlet.joined_as(index);
+        }
         let mut from = Consumed::from(&*input.source.topic).decoder(inlet);
         if is_kept
             || input.source.kind == SourceKind::Stream

@@ -14,7 +14,7 @@ use ottla_streams::{Headers, Serde};
 use super::case::array;
 use super::schemas;
 use crate::catalog::{Source, SourceWindow};
-use crate::format::Format;
+use crate::format::{Format, null_key};
 use crate::run::Environment;
 use crate::{Type, Value};
 
@@ -143,7 +143,13 @@ impl ActualRecord {
         }
 
         Ok(Self {
-            key: read_payload(key, source, true, environment, is_exact)?,
+            key: read_payload(
+                key.filter(|key| *key != null_key(source)),
+                source,
+                true,
+                environment,
+                is_exact,
+            )?,
             window,
             value: read_payload(
                 record.value.as_deref(),

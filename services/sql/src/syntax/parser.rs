@@ -109,8 +109,7 @@ struct Parser<'a> {
     tried: Vec<&'static str>,
     /// The position of the latest alias without AS, which may be a misspelt keyword.
     bare_alias: Option<usize>,
-    /// True in a plain `SELECT`, which reserves fewer words: it may read a topic whose fields were
-    /// not named with ksqlDB's keywords in mind.
+    /// True in a plain `SELECT`, which stores nothing, and so has PostgreSQL's types too.
     is_select: bool,
     /// True in a bounded query, which may have subqueries and windows.
     is_bounded: bool,
@@ -400,11 +399,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns whether the token `ahead` positions after the current one can be an identifier: it
-    /// is quoted, or is not a reserved word here.
+    /// is quoted, or is none of the words that give a `SELECT` its structure.
     fn is_name(&self, ahead: usize) -> bool {
         match &self.token(ahead).kind {
-            Kind::Word(word) if self.is_select => !STRUCTURAL.contains(&word.as_str()),
-            Kind::Word(word) => !is_reserved(word),
+            Kind::Word(word) => !STRUCTURAL.contains(&word.as_str()),
             kind => matches!(kind, Kind::Quoted(_)),
         }
     }

@@ -97,7 +97,7 @@ fn an_error_marks_its_place_and_suggests_a_word() {
         ("SELECT * FROM t WHER a", "WHER", "Did you mean WHERE?"),
         ("SELECT 'a", "'a", "not closed"),
         ("SELECT ‘a’", "‘", "typographic"),
-        ("CREATE STREAM s (size INT)", "size", "write `SIZE`"),
+        ("CREATE STREAM s (end INT)", "end", "write `END`"),
         ("CREATE STREAM s (a STRNG)", "STRNG", "Did you mean STRING?"),
         (
             "SELECT * FROM t WHERE a IN (SELECT 1)",

@@ -2,12 +2,12 @@
 
 use ottla_client::ProducerRecord;
 
-use super::site::{EXACTLY_ONCE, EXPIRY_MS, SHORT_TOMBSTONES, Site, event};
+use super::site::{AT_LEAST_ONCE, EXPIRY_MS, SHORT_TOMBSTONES, Site, event};
 
 const SUM: &str = "CREATE TABLE total AS SELECT k, SUM(n) AS n FROM s GROUP BY k";
 const USERS: &str = "CREATE TABLE users (id STRING PRIMARY KEY, n INT)
     WITH (KAFKA_TOPIC='users', VALUE_FORMAT='JSON'); CREATE TABLE kept AS SELECT * FROM users";
-/// A table that is kept without transactions, unlike the copy above.
+/// A table that is kept only in stores, unlike the copy above.
 const STORED_USERS: &str = "CREATE SOURCE TABLE kept (id STRING PRIMARY KEY, n INT)
     WITH (KAFKA_TOPIC='users', VALUE_FORMAT='JSON')";
 
@@ -24,7 +24,7 @@ fn sum_and_expire(site: &mut Site) {
 
 #[test]
 fn a_query_goes_on_where_it_was_after_its_group_has_lost_its_offsets() {
-    for settings in [&[][..], &[EXACTLY_ONCE]] {
+    for settings in [&[][..], &[AT_LEAST_ONCE]] {
         let mut site = Site::new(1, settings);
         sum_and_expire(&mut site);
         site.start(1);
@@ -36,7 +36,7 @@ fn a_query_goes_on_where_it_was_after_its_group_has_lost_its_offsets() {
 
 #[test]
 fn state_without_offsets_is_refused_with_exactly_once_and_else_reported() {
-    for settings in [&[][..], &[EXACTLY_ONCE]] {
+    for settings in [&[][..], &[AT_LEAST_ONCE]] {
         let mut site = Site::new(1, settings);
         let base = site.base.clone();
         site.base = base.clone().set("ottla.offsets.topic", false);
@@ -46,9 +46,9 @@ fn state_without_offsets_is_refused_with_exactly_once_and_else_reported() {
         site.pass(10_000);
 
         let told = if settings.is_empty() {
-            &site.skipped
-        } else {
             &site.failures
+        } else {
+            &site.skipped
         };
         assert!(
             told.iter()

@@ -20,15 +20,6 @@ fn first_type(site: &Site, name: &str) -> Type {
         .clone()
 }
 
-fn until_failure(site: &mut Site, words: &str) {
-    site.until(|site| {
-        site.failures
-            .is_empty()
-            .then(|| "no query has failed".to_owned())
-    });
-    assert!(site.failures[0].contains(words), "{:?}", site.failures);
-}
-
 #[test]
 fn a_rounded_decimal_keeps_its_carry() {
     let mut site = with_decimal();
@@ -38,7 +29,7 @@ fn a_rounded_decimal_keeps_its_carry() {
     site.run(&format!(
         "CREATE STREAM r AS {select}; INSERT INTO r {select}"
     ));
-    assert_eq!(first_type(&site, "R"), Type::decimal(1, 0).unwrap());
+    assert_eq!(first_type(&site, "R"), Type::decimal(2, 0).unwrap());
 
     site.until_rows(
         "SELECT COUNT(*) FROM r WHERE a = 10 AND b = -10 AND c = 10 AND e[1] = 10",
@@ -47,7 +38,7 @@ fn a_rounded_decimal_keeps_its_carry() {
     site.run("CREATE STREAM copied AS SELECT * FROM r");
     site.until_rows("SELECT CAST(a AS INT) FROM copied", &[[10], [10]]);
     site.run("CREATE TABLE g AS SELECT ROUND(x) AS a, COUNT(*) AS n FROM d GROUP BY ROUND(x)");
-    assert_eq!(first_type(&site, "G"), Type::decimal(1, 0).unwrap());
+    assert_eq!(first_type(&site, "G"), Type::decimal(2, 0).unwrap());
     site.until_rows("SELECT CAST(a AS INT), n FROM g", &[[10, 1]]);
 }
 
@@ -58,12 +49,12 @@ fn a_carry_that_a_declared_stream_cannot_hold_fails_the_query() {
         "CREATE STREAM r (x DECIMAL(2, 1)) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS=1)",
     );
     site.run("INSERT INTO r SELECT ROUND(x) AS x FROM d");
-    until_failure(&mut site, "10.0 does not fit");
+    site.until_failure("10 does not fit");
     assert!(site.records("r").is_empty());
 }
 
 #[test]
-fn a_sum_of_integers_is_null_while_it_is_out_of_range() {
+fn a_sum_of_integers_outgrows_their_type() {
     // The third event joins the sessions of the other two.
     for window in ["", "WINDOW SESSION (1 SECOND)"] {
         let mut site = Site::new(1, &[]);
@@ -76,7 +67,7 @@ fn a_sum_of_integers_is_null_while_it_is_out_of_range() {
         site.run(&format!(
             "CREATE TABLE c AS SELECT k, SUM(CAST(n AS INT)) AS n FROM s {window} GROUP BY k"
         ));
-        site.until_rows("SELECT COUNT(*), COUNT(n) FROM c", &[[1, 0]]);
+        site.until_rows("SELECT n FROM c", &[[4_000_000_001]]);
         site.stop(0);
         site.pass(4_000);
         site.kill(0, false);

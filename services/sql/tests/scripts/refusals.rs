@@ -3,9 +3,10 @@
 use ottla_client::producer::ProducerOptions;
 use ottla_client::{ProducerConfig, ProducerRecord};
 
-use super::site::{EXACTLY_ONCE, HOUR, MINUTE, Site, event};
+use super::site::{AT_LEAST_ONCE, HOUR, MINUTE, Site, event};
 
-const GUARANTEES: [&[(&str, &str)]; 2] = [&[], &[EXACTLY_ONCE]];
+const GUARANTEES: [&[(&str, &str)]; 2] = [&[], &[AT_LEAST_ONCE]];
+const SKIPS: (&str, &str) = ("ksql.fail.on.production.error", "false");
 
 /// Writes 100 punctual events of the key 1, with one of `ahead_ms` after every fortieth.
 fn write_with_odd_clocks(site: &mut Site, ahead_ms: i64) {
@@ -19,16 +20,12 @@ fn write_with_odd_clocks(site: &mut Site, ahead_ms: i64) {
 }
 
 #[test]
-fn a_stream_skips_and_reports_only_the_rows_from_the_future() {
+fn a_stream_keeps_the_rows_from_the_future() {
     for settings in GUARANTEES {
         let mut site = Site::new(1, settings);
         write_with_odd_clocks(&mut site, 2 * HOUR);
         site.run("CREATE STREAM m AS SELECT * FROM s");
-        site.until_rows(
-            "SELECT ROWOFFSET - n, COUNT(*) FROM m GROUP BY ROWOFFSET - n",
-            &[[0, 100]],
-        );
-        assert_eq!(site.skipped.len(), 3, "{:?}", site.skipped);
+        site.until_rows("SELECT COUNT(*) FROM m WHERE ROWTIME = t", &[[103]]);
     }
 }
 
@@ -58,7 +55,7 @@ fn a_table_counts_rows_from_the_future_through_its_internal_topics() {
 
 #[test]
 fn a_table_keeps_its_rows_in_a_topic_that_takes_only_present_times() {
-    let mut site = Site::new(1, &[EXACTLY_ONCE]);
+    let mut site = Site::new(1, &[]);
     let limits = [
         ("message.timestamp.after.max.ms", "1000"),
         ("message.timestamp.before.max.ms", "60000"),
@@ -71,8 +68,18 @@ fn a_table_keeps_its_rows_in_a_topic_that_takes_only_present_times() {
 }
 
 #[test]
-fn rows_that_are_too_large_or_lack_a_key_are_skipped_alone() {
-    for settings in GUARANTEES {
+fn a_row_that_its_topic_refuses_stops_the_query() {
+    let mut site = Site::new(1, &[]);
+    site.streams(&["s"], 1, "");
+    site.write(event("s", 0, [1, 3_000, site.now()]));
+    site.create_topic("M", 1, &[("max.message.bytes", "2000")]);
+    site.run("CREATE STREAM m AS SELECT LPAD('', CAST(n AS INT), 'x') AS pad FROM s");
+    site.until_failure("Raise the topic's max.message.bytes");
+}
+
+#[test]
+fn on_request_rows_that_are_too_large_or_lack_a_key_are_skipped_alone() {
+    for settings in [&[SKIPS][..], &[SKIPS, AT_LEAST_ONCE]] {
         let mut site = Site::new(1, settings);
         site.streams(&["s"], 1, "");
         (0..100).for_each(|n| site.write(event("s", 0, [n % 10, n, site.now()])));
@@ -143,11 +150,12 @@ fn a_producer_with_batches_in_flight_keeps_the_order_of_the_others() {
 }
 
 #[test]
-fn a_row_that_makes_its_window_too_large_is_skipped_alone() {
+fn on_request_a_row_that_makes_its_window_too_large_is_skipped_alone() {
     for window in ["SESSION (1 MINUTE)", "TUMBLING (SIZE 1 HOUR)"] {
         let mut site = Site::new(
             1,
             &[
+                SKIPS,
                 ("producer.max.request.size", "10000"),
                 ("statestore.cache.max.bytes", "0"),
             ],

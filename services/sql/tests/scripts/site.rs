@@ -34,6 +34,7 @@ pub const HOUR: i64 = 60 * MINUTE;
 /// After this time without members a group has lost its offsets, and a changelog its tombstones.
 pub const EXPIRY_MS: i64 = MINUTE + 10_000;
 pub const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
+pub const AT_LEAST_ONCE: (&str, &str) = ("processing.guarantee", "at_least_once");
 /// The settings with which a compacted topic soon loses its tombstones.
 pub const SHORT_TOMBSTONES: [(&str, &str); 3] = [
     ("delete.retention.ms", "10000"),
@@ -117,6 +118,7 @@ impl Site {
         let feeder = spawn(Producer::new(config.clone(), rng.fork()));
         let waverer = spawn(Producer::transactional(config, transactions, rng.fork()));
         let mut session = Session::default();
+        // `INSERT INTO` would begin at the end.
         let all = [("auto.offset.reset", "earliest")].iter().chain(settings);
         all.for_each(|(key, value)| session.settings.set(key, value).unwrap());
 
@@ -193,6 +195,7 @@ impl Site {
                 partitions,
                 replicas: 1,
                 retention_ms: None,
+                message_bytes_max: None,
             },
         );
     }
@@ -202,6 +205,7 @@ impl Site {
         let mut id = String::new();
         for statement in script.split(';').filter(|it| !it.trim().is_empty()) {
             self.note(statement);
+            self.session.now_ms = self.world.now().wall;
             let decision = self
                 .session
                 .run(statement)
@@ -214,9 +218,11 @@ impl Site {
                     ..
                 } = effect
                 {
-                    let policy = configs.iter().filter(|(key, _)| *key == "cleanup.policy");
-                    let policy: Vec<_> = policy.map(|(key, value)| (&**key, &**value)).collect();
-                    self.create_topic(name, *partitions, &policy);
+                    let configs: Vec<_> = configs
+                        .iter()
+                        .map(|(key, value)| (&**key, &**value))
+                        .collect();
+                    self.create_topic(name, *partitions, &configs);
                 }
             }
             id = decision.query_id.unwrap_or_default();
@@ -423,10 +429,16 @@ impl Site {
 
     /// Runs a bounded query over the topic of one stream or table.
     pub fn rows(&mut self, select: &str) -> Vec<Vec<i64>> {
-        let name = query(select).relations().next().unwrap().name.text.clone();
-        let source = self.session.catalog.source(&name).unwrap().clone();
-        let records = self.records(&source.topic);
-        numbers(bounded(select, &[source], &records))
+        let source = |name: &str| self.session.catalog.source(name).unwrap().clone();
+        let sources: Vec<_> = query(select)
+            .relations()
+            .map(|it| source(&it.name.text))
+            .collect();
+        let records: Vec<_> = sources
+            .iter()
+            .flat_map(|it| self.records(&it.topic))
+            .collect();
+        numbers(bounded(select, &sources, &records))
     }
 
     /// Returns the number of rows of a table in the stores of a server.
@@ -443,6 +455,16 @@ impl Site {
             .records(thread.stores(), &mut Lookup::default())
             .ok()
             .map(|rows| rows.len())
+    }
+
+    /// Waits until a query fails, and checks that its error has these `words`.
+    pub fn until_failure(&mut self, words: &str) {
+        self.until(|site| {
+            site.failures
+                .is_empty()
+                .then(|| "no query has failed".to_owned())
+        });
+        assert!(self.failures[0].contains(words), "{:?}", self.failures);
     }
 
     /// Waits until `difference` finds none, and fails with the last one if that does not happen.

@@ -381,7 +381,7 @@ fn an_event_that_an_outer_join_has_held_meets_the_row_of_its_own_time() {
             let mut row = site.session.insert(&format!(
                 "INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"
             ));
-            row.value.take_if(|_| i % 3 == 0);
+            row.value.take_if(|_| i % 3 == 1);
             site.write(row);
             site.write(event("a", 0, [1, i, time + i % 2]));
         }
@@ -550,11 +550,14 @@ fn by_default_an_event_that_meets_a_later_row_is_reported() {
         (&[][..], 1),
         (&[("ottla.join.table.rows", "current")][..], 0),
     ] {
-        let (mut site, start) = site(settings);
+        let (mut site, _) = site(settings);
         site.streams(&["s"], 1, "");
         site.run(
-            "CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS=1)",
+            "CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS=1);
+             CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN r ON k = id",
         );
+        let start = site.now();
+        site.pass(MINUTE);
 
         // Row 1 stays, row 2 is replaced, and row 3 is deleted.
         for (id, m) in [(1, 0), (2, 0), (3, 0), (2, 1), (3, 1)] {
@@ -566,7 +569,6 @@ fn by_default_an_event_that_meets_a_later_row_is_reported() {
             site.write(row);
         }
 
-        site.run("CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN r ON k = id");
         site.pass(15_000);
         site.kill(0, false);
         site.start(0);
@@ -579,7 +581,7 @@ fn by_default_an_event_that_meets_a_later_row_is_reported() {
 }
 
 #[test]
-fn an_event_older_than_all_versions_of_a_derived_row_is_reported() {
+fn an_event_older_than_all_versions_of_a_derived_row_meets_the_row_of_the_creation() {
     let (mut site, start) = site(&[("statestore.cache.max.bytes", "0")]);
     site.streams(&["u", "s"], 1, "");
     (1..3).for_each(|i| site.write(event("u", 0, [1, i, start + i * MINUTE])));
@@ -588,8 +590,8 @@ fn an_event_older_than_all_versions_of_a_derived_row_is_reported() {
         "CREATE TABLE r AS SELECT k, MAX(n) AS m FROM u GROUP BY k;
          CREATE STREAM j AS SELECT s.k, n, m FROM s JOIN r ON s.k = r.k",
     );
-    site.until_rows("SELECT n, m FROM j", &[[0, 1], [1, 1], [2, 2]]);
-    assert_eq!(site.skipped.len(), 1, "{:?}", site.skipped);
+    site.until_rows("SELECT n, m FROM j", &[[0, 2], [1, 1], [2, 2]]);
+    assert_eq!(site.skipped, [""; 0]);
 }
 
 #[test]
@@ -618,10 +620,7 @@ fn an_event_whose_version_a_cache_has_dropped_meets_an_earlier_one() {
 
 #[test]
 fn a_chain_of_filters_that_has_caught_up_waits_for_no_commit() {
-    for (ordered, is_prompt) in [
-        (None, true),
-        (Some(("ottla.sql.sink.ordered", "true")), false),
-    ] {
+    for ordered in [None, Some(("ottla.sql.sink.ordered", "true"))] {
         let (mut site, _) = site(ordered.as_slice());
         site.streams(&["s"], 3, "id STRING KEY,");
         site.run(
@@ -637,7 +636,7 @@ fn a_chain_of_filters_that_has_caught_up_waits_for_no_commit() {
             prompt += i64::from(site.rows("SELECT COUNT(*) FROM c") == [[i + 1]]);
             site.pass(3_000);
         }
-        assert_eq!(prompt == 6, is_prompt, "{prompt}");
+        assert_eq!(prompt, 6);
     }
 }
 
@@ -665,7 +664,7 @@ fn a_backlog_keeps_its_order_through_stateless_queries() {
 
         site.until_rows("SELECT COUNT(*) FROM b", &[[300]]);
         let rows = site.rows("SELECT ROWOFFSET, n FROM b");
-        assert!(rows.iter().all(|row| row[0] == row[1]), "{rows:?}");
+        assert!(rows.is_sorted_by_key(|row| row[1]), "{rows:?}");
     }
 }
 

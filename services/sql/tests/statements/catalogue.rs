@@ -30,7 +30,7 @@ fn ids(session: &Session) -> Vec<(&str, bool)> {
 #[test]
 fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
     let topic = |script: &str| shop().run(script).unwrap().effects;
-    let created = |partitions, configs: &[(&str, &str)]| {
+    let created = |partitions, inherits_retention, configs: &[(&str, &str)]| {
         let configs = configs
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
@@ -40,17 +40,27 @@ fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
             partitions,
             replicas: Some(3),
             inherits_replicas: true,
+            inherits_retention,
             configs,
         }]
     };
     assert_eq!(
         topic("CREATE STREAM s AS SELECT * FROM orders;"),
-        created(4, &[("cleanup.policy", "delete"), ("retention.ms", "7")])
+        created(
+            4,
+            true,
+            &[
+                ("cleanup.policy", "delete"),
+                ("retention.ms", "7"),
+                ("message.timestamp.after.max.ms", &i64::MAX.to_string()),
+                ("ottla.retention.from.write", "true")
+            ]
+        )
     );
 
     assert_eq!(
         topic("CREATE TABLE s WITH (PARTITIONS=2) AS SELECT * FROM buyers;"),
-        created(2, &[("cleanup.policy", "compact")])
+        created(2, true, &[("cleanup.policy", "compact")])
     );
     assert_eq!(
         topic(
@@ -59,9 +69,11 @@ fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
         ),
         created(
             4,
+            false,
             &[
                 ("cleanup.policy", "compact,delete"),
-                ("retention.ms", "172800000")
+                ("retention.ms", "172800000"),
+                ("ottla.retention.from.write", "true")
             ]
         )
     );
@@ -252,7 +264,7 @@ fn refusals_say_what_is_wrong() {
             "WINDOWS_PER_RECORD_MAX",
         ),
         (
-            "CREATE OR REPLACE TABLE spent AS SELECT buyer, MAX(price) AS total FROM orders GROUP BY buyer;",
+            "CREATE OR REPLACE TABLE spent AS SELECT buyer, COUNT(price) AS total FROM orders GROUP BY buyer;",
             "cannot change the joins, groups",
         ),
         (

@@ -18,7 +18,7 @@ const ROWS: &str = "
 
 #[test]
 fn all_conditions_of_a_join_hold_and_null_meets_nothing() {
-    // Each record is its key and its value.
+    // Each record is its key and its value. No window ends, so no record is reported as unmatched.
     for (select, records) in [
         (
             "a.x, a.y, w FROM a JOIN b WITHIN 1 DAY ON a.x = b.x AND b.y = a.y",
@@ -30,11 +30,11 @@ fn all_conditions_of_a_join_hold_and_null_meets_nothing() {
         ),
         (
             "a.x, a.y, v, w FROM a LEFT JOIN b WITHIN 1 DAY ON a.x = b.x AND a.y = b.y",
-            "1,2 3,5|1, 4,",
+            "1,2 3,5",
         ),
         (
             "ROWKEY, ROWKEY_1, w, v, 0 FROM b FULL JOIN a WITHIN 1 DAY ON a.x = b.x AND a.y = b.y",
-            "1,2 5,,0|1, 6,,0|1,2 5,3,0|1, ,4,0",
+            "1,2 5,3,0",
         ),
         (
             "a.x, a.y, w FROM a JOIN t ON a.x = t.x AND a.y = t.y",
@@ -91,7 +91,7 @@ fn a_query_of_the_first_planner_keeps_its_topology_when_it_is_replaced() {
     let command =
         String::from_utf8(session.run(create).unwrap().command.unwrap().to_bytes()).unwrap();
     let command = command.replace(
-        r#""planner_version":2,"partitions":[2,2]"#,
+        r#""planner_version":3,"partitions":[2,2]"#,
         r#""planner_version":1"#,
     );
     old.catalog

@@ -86,7 +86,7 @@ fn a_push_query_gives_deleted_rows_their_keys_and_stops_at_its_limit() {
     assert_eq!(
         rows(&mut push),
         [
-            (vec![2.into(), 7.into()], false),
+            (vec![2_i64.into(), 7.into()], false),
             (vec![Value::Null, 7.into()], true)
         ]
     );
@@ -194,7 +194,7 @@ fn a_windowed_table_is_scanned_in_pages() {
     for window in ["TUMBLING (SIZE 1 MINUTE)", "SESSION (1 SECOND)"] {
         let mut session = sales();
         let statement = format!(
-            "CREATE TABLE sold AS SELECT item, SUM(n) FROM sales WINDOW {window} GROUP BY item;"
+            "CREATE TABLE sold WITH (RETENTION_MS=-1) AS SELECT item, SUM(n) FROM sales WINDOW {window} GROUP BY item;"
         );
         session.run(&statement).unwrap();
 
@@ -351,7 +351,7 @@ fn a_sum_that_overflows_ends_its_query() {
     let session = sales();
     let mut push = push(
         &session,
-        "SELECT SUM(CAST(n AS DECIMAL(2, 0))) FROM sales GROUP BY item EMIT CHANGES",
+        "SELECT SUM(n * 100000000000000000) FROM sales GROUP BY item EMIT CHANGES",
     );
     let mut feed = || push.feed(record(&session, "INSERT INTO sales VALUES (1, 60)"));
     feed().unwrap();
@@ -516,21 +516,16 @@ fn an_integer_that_overflows_is_a_reported_null() {
     session.environment.log =
         Arc::new(move |incident: Incident| log.lock().unwrap().push(incident.to_string()));
 
-    for (select, last) in [
-        ("SUM(n) FROM sales GROUP BY item", i32::MAX),
-        ("n * n FROM sales", 1),
-    ] {
-        let mut push = push(&session, &format!("SELECT {select} EMIT CHANGES"));
-        for n in [1, i32::MAX, -1] {
-            push.feed(record(
-                &session,
-                &format!("INSERT INTO sales VALUES (1, {n})"),
-            ))
-            .unwrap();
-        }
-        let expected = [Value::Int32(1), Value::Null, Value::Int32(last)];
-        assert_eq!(rows(&mut push), expected.map(|value| (vec![value], false)));
+    let mut push = push(&session, "SELECT n * n FROM sales EMIT CHANGES");
+    for n in [1, i32::MAX, -1] {
+        push.feed(record(
+            &session,
+            &format!("INSERT INTO sales VALUES (1, {n})"),
+        ))
+        .unwrap();
     }
+    let expected = [Value::Int32(1), Value::Null, Value::Int32(1)];
+    assert_eq!(rows(&mut push), expected.map(|value| (vec![value], false)));
 
     assert_eq!(
         logged
@@ -539,6 +534,6 @@ fn an_integer_that_overflows_is_a_reported_null() {
             .iter()
             .filter(|line| line.contains("too large"))
             .count(),
-        2
+        1
     );
 }

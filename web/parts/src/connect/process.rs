@@ -106,7 +106,9 @@ impl WorkerProcess {
         } else {
             Mode::Distributed
         };
-        let (keys, connectors) = read_arguments(command, mode)?;
+        let (mut keys, connectors) = read_arguments(command, mode)?;
+        // The playground teaches Apache Kafka, so its workers have Kafka's default.
+        keys.set_default("exactly.once.source.support", "disabled");
         let port = port(&keys, ports)?;
         let offset_file = absolute(
             &command.directory,

@@ -129,6 +129,7 @@ impl Host for Snapshot<'_> {
             partitions: replicas.len() as i32,
             replicas: *first as i16,
             retention_ms: None,
+            message_bytes_max: None,
         }))
     }
 

@@ -101,10 +101,10 @@ fn a_table_is_kept_after_the_prompt_has_ended_and_after_its_server_was_killed() 
 }
 
 #[test]
-fn a_query_begins_at_its_statement_and_leaves_nothing_behind() {
+fn a_query_may_begin_at_its_statement_and_leaves_nothing_behind() {
     let mut tab = with_people();
     tab.types(&[
-        &format!("ksql -e \"{STREAM} {CITIES} INSERT INTO people VALUES ('a', 'b');\""),
+        &format!("ksql -e \"SET 'auto.offset.reset'='latest'; {STREAM} {CITIES} INSERT INTO people VALUES ('a', 'b');\""),
         "ksql",
     ]);
     tab.says("SELECT * FROM cities;", " b    | 1 | a\n(1 row)");

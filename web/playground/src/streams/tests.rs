@@ -44,6 +44,8 @@ fn values(session: &Session, topic: &str) -> Vec<String> {
     partitions
         .flat_map(|it| it.led().unwrap().cells.clone())
         .map(|cell| cell.value)
+        // The markers of transactions have no value.
+        .filter(|value| !value.is_empty())
         .collect()
 }
 

@@ -341,12 +341,15 @@ fn auto_create<S: LogStore>(
         -1
     };
     let topics = names.iter().map(|name| {
-        internal_topics::creatable(config, name).unwrap_or_else(|| CreatableTopic {
-            name: name.clone(),
-            num_partitions,
-            replication_factor,
-            ..CreatableTopic::default()
-        })
+        let mut topic =
+            internal_topics::creatable(config, name).unwrap_or_else(|| CreatableTopic {
+                name: name.clone(),
+                num_partitions,
+                replication_factor,
+                ..CreatableTopic::default()
+            });
+        internal_topics::fit_to_cluster(config, env.image(), &mut topic);
+        topic
     });
 
     let create = CreateTopicsRequest {

@@ -16,7 +16,7 @@ const ONCE: Category = Category("AGGREGATE, BOUNDED");
 #[rustfmt::skip]
 pub(in crate::functions) const BOUNDED: &[Function] = &[
     ONCE.function("ANY_VALUE", "One of the values that are not NULL.",
-        &[form("value T -> T", |_| Ok(Box::new(MinMax(Less, true))))]),
+        &[form("value T -> T", |_| Ok(Box::new(MinMax(Less))))]),
     ONCE.function("ARG_MAX", "The value of the row with the greatest key.",
         &[form("value T, key K -> T", |_| Ok(Box::new(ArgMinMax(Greater))))]),
     ONCE.function("ARG_MIN", "The value of the row with the least key.",
@@ -24,9 +24,9 @@ pub(in crate::functions) const BOUNDED: &[Function] = &[
     ONCE.function("ARRAY_AGG", "All values, or NULL of no rows.",
         &[form("value T -> ARRAY<T>", |binding| bind_buffered(binding, |_, all| all.to_vec().into()))]),
     ONCE.function("BOOL_AND", "Whether all values are TRUE.",
-        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(MinMax(Less, true))))]),
+        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(MinMax(Less))))]),
     ONCE.function("BOOL_OR", "Whether any value is TRUE.",
-        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(MinMax(Greater, true))))]),
+        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(MinMax(Greater))))]),
     ONCE.function("JSON_AGG", "All values as an array.",
         &[form("value T -> JSON", |binding| bind_buffered(binding, |aggregate, all| {
             postgres::format_json(&all.to_vec().into(), &Type::array(aggregate.ty.clone()), &aggregate.zone).into()

@@ -16,10 +16,10 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 pub(super) struct CountDistinct(Type);
 
 impl CountDistinct {
-    /// Creates the implementation of `COUNT_DISTINCT`. It counts exactly under standard SQL's
-    /// rules, and uses a HyperLogLog sketch under ksqlDB's.
+    /// Creates the implementation of `COUNT_DISTINCT`. A running query has to store each group's
+    /// state in one record, so it uses a HyperLogLog sketch.
     pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Aggregator>> {
-        if binding.rules.is_standard {
+        if !binding.rules.is_running {
             binding.is_distinct = true;
             return Ok(Box::new(Count));
         }

@@ -6,7 +6,7 @@ use ottla_formats::java;
 
 use super::{Aggregator, Binding, items, items_mut};
 use crate::expression::{Context, EvaluationError};
-use crate::values::{order, weight};
+use crate::values::{order, standard_order, weight};
 use crate::{Error, Result, Type, Value};
 
 /// The maximum number of distinct values in a histogram, as in ksqlDB.
@@ -35,21 +35,12 @@ fn field_or_self(entry: &Value, index: usize) -> &Value {
 
 /// The SQL aggregate `MIN` or `MAX`. The first field is `Less` for `MIN` and `Greater` for `MAX`.
 #[derive(Debug)]
-pub(super) struct MinMax(
-    pub Ordering,
-    /// Whether values are ordered by the standard rules.
-    pub bool,
-);
+pub(super) struct MinMax(pub Ordering);
 
 impl MinMax {
     /// Returns whether `input` replaces the current minimum or maximum.
     fn should_replace(&self, input: &Value, state: &Value) -> bool {
-        let order = if self.1 {
-            crate::values::standard_order
-        } else {
-            order
-        };
-        !input.is_null() && (state.is_null() || order(input, state) == self.0)
+        !input.is_null() && (state.is_null() || standard_order(input, state) == self.0)
     }
 }
 
@@ -103,9 +94,9 @@ impl Collect {
         .unwrap_or(usize::MAX);
 
         // The bounded engine finds distinct values by their hashes, which is faster.
-        binding.is_distinct |= is_set && rules.is_standard;
+        binding.is_distinct |= is_set && !rules.is_running;
         Ok(Box::new(Collect {
-            is_set: is_set && !rules.is_standard,
+            is_set: is_set && rules.is_running,
             limit,
         }))
     }
@@ -208,8 +199,7 @@ impl Aggregator for ByOffset {
         let count = self.count.unwrap_or(1);
         kept.append(items_mut(&mut other));
         kept.sort_by_key(|entry| field_or_self(entry, 0).as_i64());
-        // For an array result ksqlDB keeps the earliest values here, even in LATEST_BY_OFFSET.
-        if self.is_latest && self.count.is_none() {
+        if self.is_latest {
             kept.drain(..kept.len().saturating_sub(count));
         }
         kept.truncate(count);

@@ -1,6 +1,6 @@
 //! The aggregates whose state is a few numbers.
 
-use bigdecimal::{BigDecimal, ToPrimitive};
+use bigdecimal::ToPrimitive;
 
 use super::{Aggregator, Binding, items};
 use crate::expression::{Context, EvaluationError, coerce, fail};
@@ -49,36 +49,32 @@ impl Aggregator for Count {
     }
 }
 
-/// The `SUM` aggregate. Under ksqlDB's rules it starts at 0 and has the type of its inputs; under
-/// standard SQL's it starts at NULL and has a wider type.
+/// The `SUM` aggregate. The sum of no numbers is NULL, and one beyond its type is an error.
 ///
-/// While a running sum of integers is beyond its type, its state is an exact decimal and its result
-/// is NULL. ksqlDB itself wraps around. Any other overflow is an error.
+/// The state is the sum. If rows are taken back, it is a struct of the sum and the count of its
+/// terms, since the sum has to become NULL again. A stored sum without a count goes on without one.
 #[derive(Debug)]
 pub(super) struct Sum {
     ty: Type,
-    is_standard: bool,
+    counts_terms: bool,
 }
 
 impl Sum {
-    /// Creates the implementation of `SUM`. Under standard SQL's rules, an `INTEGER` sum becomes
-    /// `BIGINT` and a `DECIMAL` sum gains precision.
+    /// Creates the implementation of `SUM`. An `INTEGER` sum becomes `BIGINT`, and a `DECIMAL` sum
+    /// gains precision.
     pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Aggregator>> {
-        let is_standard = binding.rules.is_standard;
         match &mut binding.ty {
-            Type::Integer if is_standard => binding.ty = Type::BigInt,
+            Type::Integer => binding.ty = Type::BigInt,
             Type::Decimal {
                 precision: precision @ 1..,
                 ..
-            } if is_standard => {
-                *precision = (*precision + 19).min(MAX_PRECISION);
-            }
+            } => *precision = (*precision + 19).min(MAX_PRECISION),
             _ => {}
         }
 
         Ok(Box::new(Sum {
             ty: binding.ty.clone(),
-            is_standard,
+            counts_terms: binding.rules.retracts,
         }))
     }
 
@@ -90,75 +86,71 @@ impl Sum {
         is_added: bool,
     ) -> Result<(), EvaluationError> {
         if let Value::Array(terms) = input {
-            terms
+            return terms
                 .iter()
-                .try_for_each(|term| self.add_or_subtract(state, term, is_added))?;
-            return self.add_or_subtract(state, &Value::Null, is_added);
+                .try_for_each(|term| self.add_or_subtract(state, term, is_added));
         }
 
         // A decimal may be the overflow of a merge, which has to fail even if nothing is added.
-        if input.is_null() && (self.is_standard || !matches!(state, Value::Decimal(_))) {
+        if input.is_null() && !matches!(state, Value::Decimal(_)) {
             return Ok(());
         }
 
-        let sum = match self.ty {
+        if let Value::Struct(parts) = state
+            && let [sum, Value::Int64(count)] = &mut parts[..]
+        {
+            self.add_or_subtract(sum, input, is_added)?;
+            *count += if is_added { 1 } else { -1 };
+            if *count == 0 {
+                *sum = Value::Null;
+            }
+            return Ok(());
+        }
+
+        let Some(sum) = self.sum(state, input, is_added) else {
+            return fail(format!(
+                "the sum is too large for the type {}; cast its terms to a wider DECIMAL",
+                self.ty
+            ));
+        };
+        *state = sum;
+        Ok(())
+    }
+
+    /// Returns `sum` plus or minus `term`, or `None` if that does not fit the type.
+    fn sum(&self, sum: &Value, term: &Value, is_added: bool) -> Option<Value> {
+        match self.ty {
             Type::Double => {
-                let sum = state.as_f64().unwrap_or(0.0);
-                let term = input.as_f64().unwrap_or(0.0);
+                let [sum, term] = [sum, term].map(|value| values::to_double(value).unwrap_or(0.0));
                 Some(if is_added { sum + term } else { sum - term }.into())
             }
             Type::Decimal { .. } => {
                 let [sum, term] =
-                    [&*state, input].map(|value| values::to_decimal(value).unwrap_or_default());
+                    [sum, term].map(|value| values::to_decimal(value).unwrap_or_default());
                 coerce(
                     if is_added { sum + term } else { sum - term }.into(),
                     &self.ty,
                 )
             }
             _ => {
-                let [sum, term] = [&*state, input].map(|value| match value {
+                let [sum, term] = [sum, term].map(|value| match value {
                     Value::Decimal(wide) => wide.to_i128().unwrap_or(0),
                     _ => i128::from(value.as_i64().unwrap_or(0)),
                 });
                 let sum = if is_added { sum + term } else { sum - term };
-                let narrow = match self.ty {
-                    Type::Integer => i32::try_from(sum).ok().map(Value::Int32),
-                    _ => i64::try_from(sum).ok().map(Value::Int64),
-                };
-                narrow
-                    .or_else(|| (!self.is_standard).then(|| BigDecimal::new(sum.into(), 0).into()))
+                i64::try_from(sum).ok().map(Value::Int64)
             }
-        };
-
-        let Some(sum) = sum else {
-            return fail(self.overflow_message());
-        };
-        *state = sum;
-        Ok(())
-    }
-
-    /// Builds the error message for a `SUM` that overflows its type, with advice on which wider
-    /// type to cast to.
-    fn overflow_message(&self) -> String {
-        let wider = if self.ty == Type::Integer {
-            "BIGINT"
-        } else {
-            "a wider DECIMAL"
-        };
-        format!(
-            "the sum is too large for the type {}; cast its terms to {wider}",
-            self.ty
-        )
+        }
     }
 }
 
 impl Aggregator for Sum {
     fn initial(&self) -> Value {
-        // In standard SQL the sum of no rows is NULL.
-        if self.is_standard {
-            return Value::Null;
+        if self.counts_terms {
+            Value::Struct(vec![Value::Null, Value::Int64(0)])
+        } else {
+            Value::Null
         }
-        coerce(Value::Int32(0), &self.ty).into()
     }
 
     fn add(
@@ -170,7 +162,7 @@ impl Aggregator for Sum {
         self.add_or_subtract(state, input, true)
     }
 
-    /// Adds two sums. A sum of decimals that overflows its type is kept, so that adding the row
+    /// Adds two sums. A sum that overflows its type is kept as a decimal, so that adding the row
     /// that has joined the two sessions fails.
     fn merge(&self, state: &mut Value, other: Value) {
         if self.add_or_subtract(state, &other, true).is_err() {
@@ -190,19 +182,13 @@ impl Aggregator for Sum {
     }
 
     fn result(&self, state: &Value) -> Value {
-        if self.result_error(state).is_some() {
-            Value::Null
-        } else {
-            state.clone()
+        // A stored sum may be of a narrower type.
+        match items(state).first().unwrap_or(state) {
+            Value::Null => Value::Null,
+            sum => self
+                .sum(sum, &Value::Null, true)
+                .unwrap_or_else(|| sum.clone()),
         }
-    }
-
-    fn result_error(&self, state: &Value) -> Option<String> {
-        matches!(
-            (&self.ty, state),
-            (Type::Integer | Type::BigInt, Value::Decimal(_))
-        )
-        .then(|| self.overflow_message())
     }
 }
 
@@ -225,7 +211,6 @@ pub(super) enum Statistic {
 #[derive(Debug)]
 pub(super) struct Moments {
     statistic: Statistic,
-    is_standard: bool,
 }
 
 type Sums = [f64; 6];
@@ -248,10 +233,7 @@ impl Moments {
         statistic: Statistic,
     ) -> Result<Box<dyn Aggregator>> {
         binding.state_type = Some(Type::array(Type::Double));
-        Ok(Box::new(Moments {
-            statistic,
-            is_standard: binding.rules.is_standard,
-        }))
+        Ok(Box::new(Moments { statistic }))
     }
 
     /// Adds `terms` element by element to a statistical aggregate's running sums in `state`. `sign`
@@ -339,9 +321,9 @@ impl Aggregator for Moments {
             Statistic::PopulationDeviation => (count > 0.0).then(|| (y / count).sqrt()),
             Statistic::Correlation => {
                 Some((count * xy - x * y) / ((count * xx - x * x) * (count * yy - y * y)).sqrt())
-                    .filter(|correlation| !correlation.is_nan() || !self.is_standard)
+                    .filter(|correlation| !correlation.is_nan())
             }
         };
-        result.or((!self.is_standard).then_some(0.0)).into()
+        result.into()
     }
 }

@@ -3,7 +3,7 @@
 use crate::Value;
 use crate::expression::{ValueResult, fail, out_of_range};
 use crate::functions::{Call, Category, Function, form};
-use crate::values::{Interval, are_not_distinct, postgres};
+use crate::values::{Interval, are_alike_by_standard, are_not_distinct, postgres};
 
 const ARRAY: Category = Category("ARRAY");
 const TABLE: Category = Category("TABLE");
@@ -23,7 +23,7 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
         &[form("array ARRAY<T>, dimension INTEGER -> INTEGER", |call| Ok(array_upper(call)?.as_i64().map(|_| 1).into()))]),
     ARRAY.function("ARRAY_POSITION", "The position of the first such element, or NULL.",
         &[form("array ARRAY<T>, value T -> INTEGER", |call| {
-            Ok(call.array(0).iter().position(|element| call.are_equal(element, call.value(1))).map(|at| at as i32 + 1).into())
+            Ok(call.array(0).iter().position(|element| are_alike_by_standard(element, call.value(1))).map(|at| at as i32 + 1).into())
         }).takes_null()]),
     ARRAY.function("ARRAY_TO_STRING", "The texts of the elements that are not NULL, with a delimiter between them.",
         &[form("array ARRAY<T>, delimiter STRING -> STRING", array_to_string)]),

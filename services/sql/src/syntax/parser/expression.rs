@@ -494,7 +494,7 @@ impl Parser<'_> {
 
     /// Parses the name after `.`, `->` or `AS`.
     pub(super) fn member(&mut self) -> Result<Name> {
-        if self.is_select && !self.is(0, "FROM") {
+        if !self.is(0, "FROM") {
             self.any_identifier()
         } else {
             self.name()
