@@ -116,11 +116,35 @@ class Lakes(Readers):
             "grows", '{"price":10,"sizes":[1]}', *(f'{{"cart":{{"sku{it}":1}}}}' for it in range(1100))
         )
         row = self.lake.land("grows", '{"price":10.5,"sizes":[1,1.5],"country":"KR","cart":{"new":2}}')[-1]
-        names = ["price__double", "sizes__list_double", "country", "cart__map_long", "_rest"]
+        names = ["price", "sizes", "country", "cart__map_long", "_rest"]
         self.assertEqual([row[it] for it in names], [10.5, [1, 1.5], "KR", [("new", 2)], None])
         record = self.avro("grows-value", [{"name": "price", "type": "int"}], {"price": 7})
         self.assertEqual(column(self.lake.land("grows", record, '{"price":"free"}')[-2:], "price"), [7, None])
         self.assertEqual(self.lake.status("grows")["rest_rows"], 1)
+
+    def test_inferred_numbers_widen_without_rounding(self) -> None:
+        def record(key: int, number: str) -> str:
+            return f'{{"id":{key},"n":#,"in":{{"n":#}},"all":[{{"n":#}}],"list":[1,#]}}'.replace("#", number)
+
+        numbers = ["10", "10.1", "9007199254740993", "0.25"]
+        for topic, options in {"widens": [], "widens_latest": ["--keep", "latest"]}.items():
+            send(self.node, topic, [record(0, "99")], key="0")
+            self.lake.add(topic, *options)
+            for key, number in enumerate(numbers):
+                send(self.node, topic, [record(key, number)], key=str(key))
+                self.lake.add(topic, *options)
+                rows = self.lake.rows(topic)[0 if options else 1 :]
+                found = [[it["n"], it["in"]["n"], it["all"][0]["n"]] for it in rows]
+                wanted = [[Decimal(it)] * 3 for it in numbers[: key + 1]]
+                self.assertEqual([[Decimal(str(it)) for it in row] for row in found], wanted)
+                self.assertEqual([name for name in rows[0] if "__" in name], [])
+            self.assertEqual([it["list"] for it in rows[:2]], [[1, 10], [1, 10.1]])
+
+    def test_numbers_that_no_type_holds_together_keep_their_extra_column(self) -> None:
+        self.lake.land("apart", '{"n":9007199254740993,"own":1,"own__double":0.5}')
+        rows = self.lake.land("apart", '{"n":1e-30}')
+        self.assertEqual([column(rows, "n"), column(rows, "n__double")], [[2**53 + 1, None], [None, 1e-30]])
+        self.assertEqual([rows[0]["own"], rows[0]["own__double"]], [1, 0.5])
 
     def test_declared_columns_are_filled_and_partition_a_table(self) -> None:
         send(self.node, "declared", ['{"값":12.5,"at":"1969-12-31T09:00:00+09:00","id":1}'])

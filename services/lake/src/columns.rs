@@ -27,8 +27,8 @@ use ottla_kafka::ConsumerRecord;
 
 pub(crate) use self::alteration::{Alteration, NewNames};
 use self::column::{Column, Data};
-pub(crate) use self::fields::is_column_of;
 use self::fields::{Fields, SchemaEvolution};
+pub(crate) use self::fields::{extra_column_name, is_column_of};
 pub(crate) use self::json::Object;
 pub(crate) use self::kafka::{KAFKA, TIMESTAMP, partitions_and_timestamps};
 pub(crate) use self::typed::size_in_columns;
@@ -94,6 +94,14 @@ impl Columns {
             .map(|field| field.source_id)
             .collect();
         Ok(columns)
+    }
+
+    /// Continues with the schema that `table` has after a widening. The batch must be empty.
+    pub(crate) fn follow(&mut self, table: &TableMetadata) -> Result {
+        let mut new = Self::for_table(table, self.growth.has_logical_types)?;
+        new.growth.is_mirror = self.growth.is_mirror;
+        *self = new;
+        Ok(())
     }
 
     /// Creates the columns of a new table, which has only the `_kafka` metadata column.

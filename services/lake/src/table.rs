@@ -11,6 +11,7 @@ mod partitions;
 mod reading;
 #[cfg(test)]
 mod tests;
+mod widening;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -71,6 +72,8 @@ struct MaintenanceState {
     next_sweep: i64,
     /// The least timestamp of a row.
     oldest_us: i64,
+    /// The columns whose numbers no single type holds.
+    unfit_ids: Vec<i32>,
 }
 
 /// The added and removed files, schema and properties to commit as one snapshot.
@@ -135,6 +138,7 @@ impl Table {
             files_since_merge: 0,
             next_sweep: 0,
             oldest_us: i64::MAX,
+            unfit_ids: Vec::new(),
         };
         Ok(Self {
             name,
@@ -264,8 +268,8 @@ impl Table {
 
         self.upkeep.files_since_merge += change.added.len();
         self.refresh().await?;
-        self.commit_snapshot(self.builder(), Change { schema, ..change })
-            .await
+        change.schema = schema.or(change.schema);
+        self.commit_snapshot(self.builder(), change).await
     }
 
     /// Runs the lake table's due maintenance: compacting files, expiring snapshots and deleting

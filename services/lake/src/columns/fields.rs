@@ -102,7 +102,7 @@ impl Fields {
         depth: usize,
         growth: &mut SchemaEvolution,
     ) -> Option<&mut Column> {
-        let name = format!("{name}{FURTHER}{}", suffix(&kind));
+        let name = extra_column_name(name, &kind);
         let index = self
             .find(&name, 0)
             .or_else(|| self.add(&name, kind, depth, growth))?;
@@ -146,6 +146,11 @@ impl Fields {
         self.push(&growth.assign_ids(&field));
         Some(self.columns.len() - 1)
     }
+}
+
+/// Returns the name of the column for those values of the field `name` that have the type `kind`.
+pub(crate) fn extra_column_name(name: &str, kind: &Type) -> String {
+    format!("{name}{FURTHER}{}", suffix(kind))
 }
 
 /// Spells a type for use as the suffix of a column name, such as `list_string`.

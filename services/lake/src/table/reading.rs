@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
 use arrow_array::{
-    Array as _, ArrayRef, ListArray, MapArray, RecordBatch, StructArray, new_null_array,
+    Array as _, ArrayRef, BooleanArray, ListArray, MapArray, RecordBatch, StructArray,
+    new_null_array,
 };
 use arrow_schema::{ArrowError, DataType, Field, Fields, SchemaRef};
 use iceberg::arrow::ArrowFileReader;
@@ -20,6 +21,10 @@ use crate::error::Result;
 
 const BATCH_ROWS_MAX: u64 = 8_192;
 const BATCH_BYTES: u64 = 2 << 20;
+
+/// The ids of the columns that a new column takes its values from, by its own id. A row's first
+/// value that is not null counts.
+pub(super) type Sources = HashMap<i32, Vec<i32>>;
 
 impl Table {
     /// Prepares a reader of the Parquet file at `url`, limited to the top-level columns in
@@ -88,7 +93,7 @@ impl Table {
 }
 
 /// Returns the Iceberg field id in an Arrow field's metadata.
-fn id(field: &Field) -> Option<i32> {
+pub(super) fn id(field: &Field) -> Option<i32> {
     field
         .metadata()
         .get(PARQUET_FIELD_ID_META_KEY)?
@@ -109,42 +114,68 @@ pub(super) fn column_by_id(fields: &Fields, columns: &[ArrayRef], wanted: i32) -
 
 /// Converts a batch that was read from a file to the given, possibly newer schema.
 pub(super) fn conform_batch(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
-    Ok(RecordBatch::try_new(
-        Arc::clone(schema),
-        conform_members(&StructArray::from(batch), schema.fields())?,
-    )?)
+    conform_merged(batch, schema, &Sources::new())
+}
+
+/// Is like [`conform_batch`], but fills some new columns from their `sources`.
+pub(super) fn conform_merged(
+    batch: RecordBatch,
+    schema: &SchemaRef,
+    sources: &Sources,
+) -> Result<RecordBatch> {
+    let columns = conform_members(&StructArray::from(batch), schema.fields(), sources)?;
+    Ok(RecordBatch::try_new(Arc::clone(schema), columns)?)
 }
 
 /// Converts the Arrow columns in `old`, written under an earlier table schema, to the current
 /// schema's `fields`. Columns are matched by Iceberg field id. A field added since is filled with
 /// nulls.
-fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
+fn conform_members(
+    old: &StructArray,
+    fields: &Fields,
+    sources: &Sources,
+) -> Result<Vec<ArrayRef>, ArrowError> {
     let by_id: HashMap<_, _> = old
         .fields()
         .iter()
         .map(|field| id(field))
         .zip(old.columns())
         .collect();
-    let member = |field: &Field| match by_id.get(&id(field)) {
-        Some(array) => cast_nested(array, field.data_type()),
-        None => Ok(new_null_array(field.data_type(), old.len())),
+    let member = |field: &Field| {
+        let kind = field.data_type();
+        if let Some(array) = by_id.get(&id(field)) {
+            return cast_nested(array, kind, sources);
+        }
+
+        let mut merged = new_null_array(kind, old.len());
+        let ids = id(field)
+            .and_then(|id| sources.get(&id))
+            .into_iter()
+            .flatten();
+        for array in ids.rev().filter_map(|id| by_id.get(&Some(*id))) {
+            let is_valid =
+                BooleanArray::from_iter((0..array.len()).map(|row| Some(array.is_valid(row))));
+            merged =
+                arrow_select::zip::zip(&is_valid, &cast_nested(array, kind, sources)?, &merged)?;
+        }
+        Ok(merged)
     };
     fields.iter().map(|field| member(field)).collect()
 }
 
 /// Casts an Arrow array to the type `kind`, including the values nested in structs, lists and maps.
-fn cast_nested(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
+fn cast_nested(old: &ArrayRef, kind: &DataType, sources: &Sources) -> Result<ArrayRef, ArrowError> {
     let nulls = old.nulls().cloned();
     Ok(match (old.data_type(), kind) {
         (own, _) if own == kind => Arc::clone(old),
         (DataType::Struct(_), DataType::Struct(fields)) => Arc::new(StructArray::try_new(
             fields.clone(),
-            conform_members(old.as_struct(), fields)?,
+            conform_members(old.as_struct(), fields, sources)?,
             nulls,
         )?),
         (DataType::List(_), DataType::List(field)) => {
             let list = old.as_list::<i32>();
-            let elements = cast_nested(list.values(), field.data_type())?;
+            let elements = cast_nested(list.values(), field.data_type(), sources)?;
             Arc::new(ListArray::try_new(
                 Arc::clone(field),
                 list.offsets().clone(),
@@ -157,6 +188,7 @@ fn cast_nested(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> 
             let entries = cast_nested(
                 &(Arc::new(map.entries().clone()) as ArrayRef),
                 field.data_type(),
+                sources,
             )?;
             let entries = entries.as_struct().clone();
             Arc::new(MapArray::try_new(
@@ -167,6 +199,17 @@ fn cast_nested(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> 
                 false,
             )?)
         }
-        _ => arrow_cast::cast(old, kind)?,
+        _ => cast_number(old, kind)?,
     })
+}
+
+/// Casts numbers to another type. A double stands for its shortest digits, so 10.1 stays 10.1.
+pub(super) fn cast_number(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
+    use DataType::{Decimal128, Float64, Utf8};
+    match (old.data_type(), kind) {
+        (Float64, Decimal128(..)) | (Decimal128(..), Float64) => {
+            arrow_cast::cast(&arrow_cast::cast(old, &Utf8)?, kind)
+        }
+        _ => arrow_cast::cast(old, kind),
+    }
 }

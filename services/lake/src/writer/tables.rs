@@ -42,6 +42,8 @@ pub(crate) struct TopicTables {
     errors: PendingTable,
     pub(super) decoder: Decoder,
     stops_at_errors: bool,
+    /// The columns that the table's settings give a type.
+    declared: Vec<String>,
     committed: Progress,
     /// The progress including the records that are not committed yet.
     pub(crate) progress: Progress,
@@ -174,6 +176,7 @@ impl TopicTables {
             records,
             errors,
             stops_at_errors: settings.stops_at_errors,
+            declared: settings.columns.into_iter().map(|(name, _)| name).collect(),
             progress: committed.clone(),
             committed,
             rejected: RejectedOffsets::default(),
@@ -476,9 +479,9 @@ impl TopicTables {
 
         let PendingTable {
             table,
+            columns,
             files,
             latest,
-            ..
         } = &mut self.records;
         let mut properties = self.progress.properties(&self.topic);
         properties.extend(
@@ -507,9 +510,15 @@ impl TopicTables {
             );
         }
 
+        let seen_id = table.metadata().last_column_id();
         table.append(files, properties, latest.as_mut()).await?;
         self.committed.clone_from(&self.progress);
         self.rejected.forget_before(&self.committed.offsets);
+
+        let is_inferred = self.progress.mode == Some(Mode::Json) && !self.progress.is_captured;
+        if is_inferred && Box::pin(table.widen(&self.declared, seen_id, latest.as_mut())).await? {
+            columns.follow(table.metadata())?;
+        }
         Ok(())
     }
 
