@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::{Destination, Producer, ProducerConfig, ProducerRecord, SessionConfig, Target};
-use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::config::BrokerConfig;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -265,18 +265,11 @@ fn a_lone_broker_has_transactions_without_a_setting() {
 #[test]
 fn an_application_stops_if_the_cluster_has_no_transaction_log() {
     let mut site = Site::new(counted, |broker| {
-        let key = "transaction.state.log.replication.factor".to_owned();
-        let setting = Setting {
-            value: "3".to_owned(),
-            origin: Origin::Override,
-        };
-        let written = BrokerConfig::resolve([(key, setting)], true).unwrap();
-        broker.settings = written.config.settings;
-        broker.transaction_state_log_replication_factor = 3;
+        // The controller refuses this size, as it would a factor beyond its brokers.
+        broker.transaction_state_log_segment_bytes = 1;
     });
     site.write(0..10, Some(1));
     site.start(&[]);
-    site.pass(10_000);
     let outcome = site.instance.as_ref().unwrap().1.borrow().outcome();
     let error = outcome.expect("it has stopped").unwrap_err().to_string();
     assert!(
