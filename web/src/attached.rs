@@ -158,7 +158,7 @@ impl Driver {
                         None => {
                             let closed = LinkEvent::Closed(link, "the browser refuses".to_owned());
                             if let Some(attached) = &mut self.attached {
-                                attached.arrive(line, closed.clone());
+                                attached.arrive(line, closed);
                             }
                         }
                     }
