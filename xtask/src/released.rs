@@ -117,6 +117,8 @@ pub fn binary(release: &str, limit: Duration) -> Outcome<PathBuf> {
         build.args(["--features", "connect,lake,registry,sql"]);
         build
             .current_dir(&sources)
+            // A later compiler has lints that the release has never met.
+            .env("RUSTFLAGS", "--cap-lints=allow")
             .env("CARGO_TARGET_DIR", sources.join("target"));
         run(build, limit)?;
         fs::rename(sources.join("target/debug/ottla"), place.join("ottla"))?;
