@@ -1,10 +1,9 @@
-"""SQL on one broker: a chain of filters, a grouped count and sum beside DuckDB, and Nexmark beside Flink."""
+"""SQL on one broker: delays, a grouped count and sum beside DuckDB, and Nexmark beside Flink."""
 
 import argparse
 import collections
 import contextlib
 import decimal
-import itertools
 import json
 import math
 import os
@@ -23,7 +22,19 @@ from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
 from harness import Folder, Node, address, folder, until, voters
 
 LOOKS_MAX = 20
-DELAY_SECONDS = 20
+DELAY_SECONDS = 10
+ROUNDS = 3
+KEYS = 99
+# Each gives the topic `{0}_out` a row with the newest `n` for each record of the topic `{0}`.
+OUT = "{0}_out WITH (KAFKA_TOPIC='{0}_out') AS SELECT"
+CHAINS = {
+    "filters": f"""CREATE STREAM {{0}}_a AS SELECT * FROM {{0}} WHERE n >= 0;
+        CREATE STREAM {{0}}_b AS SELECT * FROM {{0}}_a WHERE n >= 0;
+        CREATE STREAM {OUT} * FROM {{0}}_b WHERE n >= 0;""",
+    "aggregate": f"CREATE TABLE {OUT} k, MAX(n) AS n FROM {{0}} GROUP BY k;",
+    "join": f"""CREATE TABLE {{0}}_counts AS SELECT k, COUNT(*) AS c FROM {{0}} GROUP BY k;
+        CREATE STREAM {OUT} e.k, n, c FROM {{0}} e LEFT JOIN {{0}}_counts t ON e.k = t.k;""",
+}
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
 duckdb.execute("SET enable_progress_bar = false")
@@ -39,7 +50,6 @@ rows = duckdb.execute("{SUM}".format("read_json(?, format='newline_delimited')")
 print(time.perf_counter() - started)
 for city, total in rows:
     print(f"{{city}},{{total}}")"""
-SUM_ROUNDS = 3
 SUM_RATIO_MAX = 1.2
 COLUMNS = {
     "person": "id BIGINT, name STRING, city STRING, region STRING, dt BIGINT, extra STRING",
@@ -166,6 +176,13 @@ def events(count: int) -> Iterator[tuple[str, str]]:
     yield "bid", json.dumps({"auction": 1, "bidder": -1, "price": 1, "dt": start + count * 7 + 60_000})
 
 
+def nexmark_lines(count: int) -> dict[str, list[str]]:
+    lines: dict[str, list[str]] = collections.defaultdict(list)
+    for topic, line in events(count):
+        lines[topic].append(line + "\n")
+    return lines
+
+
 @dataclass
 class Site:
     binary: str
@@ -200,7 +217,7 @@ class Site:
             written.writelines(blocks)
         options = ["--bootstrap-server", self.bootstrap, "--output", "csv"]
         ours, theirs = [], []
-        for _ in range(SUM_ROUNDS):
+        for _ in range(ROUNDS):
             cost, rows = measure([self.binary, "sql", *options, SUM.format(topic)])
             ours.append(cost)
             cost, expected = measure([sys.executable, "-c", DUCKDB_ON_A_FILE, str(file)])
@@ -253,8 +270,19 @@ class Site:
         java = ["java", "-Xmx1g", "-Dslf4j.internal.verbosity=ERROR", "-cp", class_path]
         return measure([*java, "FlinkSql", *statements])[0]
 
-    def by_ours(self, sink: str, query: Query, expected: collections.Counter[int]) -> Cost:
-        """Ends when the sink has the expected rows."""
+    @contextlib.contextmanager
+    def server(self, service_id: str, script: str) -> Iterator[int]:
+        """Gives the id of a SQL server's process once it has run the script."""
+        url = f"http://{(listener := address())}"
+        keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", f"ksql.service.id={service_id}"]
+        keys.append(f"ksql.streams.state.dir={self.place.path}/state")
+        command = [self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)]
+        with serving(self.place, command, listener) as pid:
+            measure([self.binary, "ksql", url, "--execute", script])
+            yield pid
+
+    def by_ours(self, sink: str, query: Query, expected: collections.Counter[int] | None) -> Cost:
+        """Ends when the sink has the expected rows, or any if none are known."""
         script = "SET 'auto.offset.reset'='earliest';"
         for name in query.inputs:
             source = f"WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', TIMESTAMP='dt');"
@@ -263,12 +291,7 @@ class Site:
         script += f"CREATE TABLE people ({keyed}) WITH (KAFKA_TOPIC='person', FORMAT='JSON', TIMESTAMP='dt');"
         kind = "TABLE" if "GROUP BY" in query.ours else "STREAM"
         script += f"CREATE {kind} result WITH (KAFKA_TOPIC='{sink}') AS {query.ours};"
-        url = f"http://{(listener := address())}"
-        keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", f"ksql.service.id={sink}"]
-        keys.append(f"ksql.streams.state.dir={self.place.path}/state")
-        command = [self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)]
-        with serving(self.place, command, listener) as pid:
-            measure([self.binary, "ksql", url, "--execute", script])
+        with self.server(sink, script) as pid:
             for _ in range(LOOKS_MAX):
                 # The sink is read when the query has been idle for longer than a commit's interval.
                 used = -1.0
@@ -277,59 +300,54 @@ class Site:
                     time.sleep(3)
                 peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
                 cost, rows = Cost(0, cpu_seconds(pid), int(peak) / 1024), self.rows(sink)
-                # The topic of a table has a row again for each of its updates.
-                if rows.keys() == expected.keys() if kind == "TABLE" else rows == expected:
+                if expected is None and rows:
                     return cost
-        raise AssertionError(f"{sink}: {len(rows)} rows differ from Flink's {len(expected)}")
+                # The topic of a table has a row again for each of its updates.
+                if expected and (rows.keys() == expected.keys() if kind == "TABLE" else rows == expected):
+                    return cost
+        raise AssertionError(f"{sink}: its {len(rows)} rows differ from the peer's")
 
     def delays_ms(self, name: str, rate: int) -> list[float]:
-        """Sends keyed records to the topic `name`, and returns the time until each is in `name`_c."""
+        """Sends keyed records to the topic `name`, and returns the time until `name`_out shows each."""
         consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": name, "fetch.wait.max.ms": 100})
-        consumer.assign([TopicPartition(f"{name}_c", partition, OFFSET_END) for partition in range(3)])
-        consumer.poll(2)
+        consumer.assign([TopicPartition(f"{name}_out", partition, OFFSET_END) for partition in range(3)])
+        consumer.poll(1)
         settings = {"partitioner": "murmur2_random", "linger.ms": 0}
         producer = Producer({"bootstrap.servers": self.bootstrap, **settings})
+        waiting: dict[bytes, collections.deque[int]] = collections.defaultdict(collections.deque)
         delays: list[float] = []
         sent, began = 0, time.monotonic()
         while len(delays) < rate * DELAY_SECONDS:
             while sent < rate * min(DELAY_SECONDS, time.monotonic() - began):
-                producer.produce(name, json.dumps({"n": time.monotonic_ns()}), f"k{sent % 99}")
+                key, now = f"k{sent % KEYS}".encode(), time.monotonic_ns()
+                producer.produce(name, json.dumps({"n": now}), key)
+                waiting[key].append(now)
                 sent += 1
             for row in consumer.consume(1_000, 0.001):
-                delays.append((time.monotonic_ns() - json.loads(row.value())["N"]) / 1e6)
+                # A row of a table stands for the earlier records of its key too.
+                times, newest = waiting[row.key()], json.loads(row.value())["N"]
+                while times and times[0] <= newest:
+                    delays.append((time.monotonic_ns() - times.popleft()) / 1e6)
             assert time.monotonic() - began < 10 * DELAY_SECONDS, "rows are missing"
         producer.flush()
         consumer.close()
         return delays
 
-    def three_filters(self) -> None:
-        """Compares the delay of a chain with that of the same chain without ordered sinks."""
-        url = f"http://{(listener := address())}"
-        keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", "ksql.service.id=filters"]
-        keys.append(f"ksql.streams.state.dir={self.place.path}/state")
-        command = [self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)]
-        with serving(self.place, command, listener):
-            for name, script in ("usual", ""), ("unordered", "SET 'ottla.sql.sink.ordered'='false';"):
-                source = f"WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', PARTITIONS=3)"
-                script += f"CREATE STREAM {name} (k STRING KEY, n BIGINT) {source};"
-                for before, step in itertools.pairwise([name, f"{name}_a", f"{name}_b", f"{name}_c"]):
-                    select = f"SELECT * FROM {before} WHERE n >= 0"
-                    script += f"CREATE STREAM {step} WITH (KAFKA_TOPIC='{step}') AS {select};"
-                measure([self.binary, "ksql", url, "--execute", script])
-            print("three filters, p50 in ms    usual   unordered   ratio")
-            for rate in (1, 1_000):
-                usual, plain = (
-                    statistics.median(self.delays_ms(name, rate)) for name in ("usual", "unordered")
-                )
-                print(f"{rate:>10} records/s {usual:12.1f} {plain:11.1f} {usual / plain:7.2f}")
+    def median_delays_ms(self, name: str) -> list[float]:
+        """Returns the median delay of a chain at 1 and at 1,000 records a second."""
+        source = f"WITH (KAFKA_TOPIC='{name}_in', VALUE_FORMAT='JSON', PARTITIONS=3)"
+        script = f"CREATE STREAM {name}_in (k STRING KEY, n BIGINT) {source};"
+        with self.server(name, script + CHAINS[name].format(f"{name}_in")):
+            return [statistics.median(self.delays_ms(f"{name}_in", rate)) for rate in (1, 1_000)]
 
-    def nexmark(self, count: int, names: list[str]) -> None:
-        lines: dict[str, list[str]] = collections.defaultdict(list)
-        for topic, line in events(count):
-            lines[topic].append(line + "\n")
+    def fill_nexmark(self, lines: dict[str, list[str]]) -> None:
         for topic in COLUMNS:
             self.create(topic)
             self.fill(topic, lines[topic], *(["-K|"] if topic == "person" else []))
+
+    def nexmark(self, count: int, names: list[str]) -> None:
+        lines = nexmark_lines(count)
+        self.fill_nexmark(lines)
         measure(["javac", "-d", str(self.place.path), "bench/loads/FlinkSql.java"])
         self.create("one-bid")
         self.fill("one-bid", lines["bid"][:1])
@@ -350,17 +368,11 @@ class Site:
             )
 
 
-def main() -> None:
-    options = argparse.ArgumentParser(prog="cargo xtask bench --sql", description=__doc__)
-    options.add_argument("binary")
-    options.add_argument("--megabytes", type=int, default=1_000, help="for the grouped queries; 0 skips them")
-    options.add_argument("--events", type=int, default=2_000_000, help="for Nexmark; 0 skips it")
-    options.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES))
-    given = options.parse_args()
-    os.environ["RUST_LOG"] = "error"
+@contextlib.contextmanager
+def site_of(binary: str) -> Iterator[Site]:
     with folder() as place:
         node = Node(place, 1)
-        node.binary = str(Path(given.binary).absolute())
+        node.binary = str(Path(binary).absolute())
         node.configure(
             voters(node),
             "process.roles=broker,controller",
@@ -370,11 +382,52 @@ def main() -> None:
             "transaction.state.log.min.isr=1",
             "group.streams.initial.rebalance.delay.ms=0",
         ).format()
-        site = Site(node.binary, place, node.start().ready().broker)
-        site.three_filters()
+        yield Site(node.binary, place, node.start().ready().broker)
+
+
+def delays(sites: list[Site]) -> None:
+    print("from a record to its row, p50 in ms, at 1/s and at 1,000/s" + " | before" * (len(sites) - 1))
+    for name in CHAINS:
+        medians = ["{:9.1f} {:9.1f}".format(*site.median_delays_ms(name)) for site in sites]
+        print(f"{name:<10}", " |".join(medians), flush=True)
+
+
+def nexmark_beside(ours: Site, before: Site, count: int, names: list[str]) -> None:
+    """Compares the best of some rounds with that of an earlier build, on a broker of its own."""
+    lines = nexmark_lines(count)
+    ours.fill_nexmark(lines)
+    before.fill_nexmark(lines)
+    print(f"Nexmark, {count} events\nquery  records/CPU-s: ours    before  ratio")
+    for name in names:
+        query, new, old = QUERIES[name], [], []
+        for sink in (f"{name}-{number}" for number in range(ROUNDS)):
+            old.append(before.by_ours(sink, query, None).cpu_seconds)
+            new.append(ours.by_ours(sink, query, before.rows(sink)).cpu_seconds)
+        records = sum(len(lines[topic]) for topic in query.inputs)
+        rates = f"{records / min(new):20.0f} {records / min(old):9.0f}"
+        print(f"{name:<5} {rates} {min(old) / min(new):6.2f}", flush=True)
+
+
+def main() -> None:
+    options = argparse.ArgumentParser(prog="cargo xtask bench --sql", description=__doc__)
+    options.add_argument("binary")
+    options.add_argument("--before", help="an earlier build, as the peer of the delays and of Nexmark")
+    options.add_argument("--no-delays", action="store_true")
+    options.add_argument("--megabytes", type=int, default=1_000, help="for the grouped queries; 0 skips them")
+    options.add_argument("--events", type=int, default=2_000_000, help="for Nexmark; 0 skips it")
+    options.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES))
+    given = options.parse_args()
+    os.environ["RUST_LOG"] = "error"
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(site_of(given.binary))
+        before = stack.enter_context(site_of(given.before)) if given.before else None
+        if not given.no_delays:
+            delays([site, before] if before else [site])
         if given.megabytes:
             site.grouped_count_and_sum(given.megabytes)
-        if given.events:
+        if given.events and before:
+            nexmark_beside(site, before, given.events, given.queries)
+        elif given.events:
             site.nexmark(given.events, given.queries)
 
 

@@ -89,6 +89,20 @@ class Queries(Pipelines):
         self.ksql("CREATE TABLE latest AS SELECT id, LATEST_BY_OFFSET(text) AS text FROM large GROUP BY id;")
         self.becomes([[3_000_000]], self.rows, "SELECT LEN(text) FROM latest")
 
+    def test_a_stream_that_is_made_again_has_no_row_twice(self) -> None:
+        send(self.node, "visits", ['{"page":1}'])
+        create = "CREATE STREAM seen AS SELECT page FROM visits;"
+        self.ksql(create)
+        self.becomes([[1]], self.rows, "SELECT page FROM seen")
+        self.ksql("DROP STREAM seen;")
+        has(self.place.run(OTTLA, "ksql", self.url, "--execute", create, code=1), "SEEN has the rows")
+
+        self.ksql(f"SET 'auto.offset.reset'='latest'; {create}")
+        send(self.node, "visits", ['{"page":2}'])
+        self.becomes([[1], [2]], self.rows, "SELECT page FROM seen ORDER BY page")
+        self.ksql(f"DROP STREAM seen DELETE TOPIC; {create}")
+        self.becomes([[1], [2]], self.rows, "SELECT page FROM seen ORDER BY page")
+
     def test_a_limit_fails_a_bounded_query(self) -> None:
         has(self.sql("SELECT COUNT(*) FROM generate_series(1, 50000000)", code=1), "MAX_EVALUATION_BYTES")
 

@@ -27,7 +27,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// What a developer does often.
+/// Builds, tests and measures Ottla.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {

@@ -64,8 +64,9 @@ pub use self::testing::TopologyTest;
 pub use self::topology::{Consumed, Node, Produced, Topology};
 #[doc(hidden)]
 pub use self::{
+    dsl::{Fixed, Seen},
     runtime::waits::Wait,
-    task::{Lookahead, is_ahead},
+    task::{Lookahead, catch, is_ahead, raise},
     testing::LiveInput,
     topology::{Decoder, Encoder, Stage},
 };
@@ -94,6 +95,7 @@ macro_rules! opaque {
 
 opaque! {
     [] Materialized;
+    [] Seen<'_>;
     [] StoreBuilder;
     [] StreamsBuilder;
     [] StreamsConfig;

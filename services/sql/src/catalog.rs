@@ -9,7 +9,7 @@ mod source;
 mod upstream;
 mod widening;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::query::Explanation;
 pub(crate) use self::query::PLANNER_VERSION;
@@ -31,9 +31,9 @@ pub struct Catalog {
     sources: BTreeMap<String, Source>,
     types: CustomTypes,
     queries: BTreeMap<String, PersistentQuery>,
-    /// The topics that a terminated or dropped query has written. A stream's records may be out of
-    /// time order there.
-    former_sinks: BTreeMap<String, SourceKind>,
+    /// The topics that a terminated or dropped query has written. Each has the topics from which
+    /// such a query has made a stream there, and so none if it was only ever a table's.
+    former_sinks: BTreeMap<String, BTreeSet<String>>,
     /// The number of the next command, which makes the id of its query unique.
     next_number: u64,
 }
@@ -129,15 +129,33 @@ impl Catalog {
             .values()
             .filter(|query| is_chosen(query) && query.writes_sink())
         {
-            let kind = self
+            let origins = self
                 .former_sinks
                 .entry(query.sink.topic.clone())
-                .or_insert(SourceKind::Table);
+                .or_default();
             if query.sink.kind == SourceKind::Stream {
-                *kind = SourceKind::Stream;
+                origins.extend(query.sources.iter().map(|source| source.topic.clone()));
             }
         }
         self.queries.retain(|_, query| !is_chosen(query));
+    }
+
+    /// Tells whether a query that has ended has written a stream to `topic`. Its records may be out
+    /// of time order there.
+    fn has_former_stream(&self, topic: &str) -> bool {
+        let origins = self.former_sinks.get(topic);
+        origins.is_some_and(|origins| !origins.is_empty())
+    }
+
+    /// Tells whether a query that has ended has made a stream in the topic of `query`'s result,
+    /// from one of the same sources.
+    pub(crate) fn has_former_rows_of(&self, query: &PersistentQuery) -> bool {
+        self.former_sinks
+            .get(&query.sink.topic)
+            .is_some_and(|origins| {
+                let mut sources = query.sources.iter();
+                sources.any(|source| origins.contains(&source.topic))
+            })
     }
 
     /// Adds a source directly, without a command, such as a topic with inferred columns. Use it on

@@ -201,16 +201,18 @@ impl Plan {
         })
     }
 
-    /// Tells whether the query can take back earlier results, as when a table row changes or a
-    /// group stops meeting `HAVING`. Such a query must commit its state atomically with its output.
-    /// A replay could otherwise subtract a row twice, or never delete it.
-    pub(crate) fn retracts(&self) -> bool {
+    /// Tells whether the query must commit its state atomically with its output. A replay could
+    /// otherwise subtract a changed row twice, never delete a group that has left `HAVING`, or take
+    /// a distinct value for counted.
+    pub(crate) fn needs_transactions(&self) -> bool {
         let deletes_groups = |aggregation: &Aggregation| {
             !aggregation.is_final
                 && (aggregation.having.is_some() || self.window == Some(SourceWindow::Session))
         };
         self.inputs[0].source.kind == SourceKind::Table
-            || self.aggregation.as_ref().is_some_and(deletes_groups)
+            || self.aggregation.as_ref().is_some_and(|aggregation| {
+                deletes_groups(aggregation) || aggregation.has_distinct_inputs()
+            })
     }
 
     /// Returns the types of the columns of a row that has passed all joins.

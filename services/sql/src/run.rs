@@ -71,7 +71,7 @@ pub enum Incident {
         /// The columns that would hold it.
         wider: Vec<Column>,
     },
-    /// An expression gave NULL for an error, or a row was left out.
+    /// An expression gave NULL for an error, or a record was late.
     Failed {
         /// The reason.
         message: String,
@@ -177,11 +177,15 @@ impl Evaluator {
     }
 
     /// Calls `evaluate` with a new evaluation context, and logs the errors that it leaves there.
+    /// An expression that is past a limit fails the query, since its NULL would be a wrong result.
     fn run<T>(&self, evaluate: impl FnOnce(&mut Context) -> T) -> T {
         let number = self.sequence.fetch_add(1, Ordering::Relaxed);
         let seed = self.environment.seed.wrapping_add_signed(number);
         let mut context = Context::new((self.environment.now_ms)(), seed).at_offset(number);
         let result = evaluate(&mut context);
+        if let Some(error) = context.fatal.take() {
+            stop_at_limit(error.to_string().trim_end_matches('.'));
+        }
         context
             .take_errors()
             .into_iter()
@@ -205,4 +209,11 @@ impl Evaluator {
     fn report(&self, message: String) {
         (self.environment.log)(Incident::Failed { message });
     }
+}
+
+/// Fails the running query for a row that is past one of its limits.
+fn stop_at_limit(cause: impl fmt::Display) {
+    ottla_streams::raise(format_args!(
+        "{cause}. To go on, leave such rows out by a WHERE, with CREATE OR REPLACE"
+    ));
 }

@@ -123,7 +123,8 @@ fn peer_table(name: &str, records: &[Record]) -> [String; 3] {
     ]
 }
 
-fn ask_peer(statements: &[String], url: Option<String>) -> Vec<Json> {
+/// Returns the rows of each statement from the PostgreSQL at `url`, or else from DuckDB.
+pub fn ask_peer(statements: &[String], url: Option<String>) -> Vec<Json> {
     let mut python = Command::new(program::python());
     python
         .arg(ottla_tests::root().join("services/sql/tests/random/answer.py"))

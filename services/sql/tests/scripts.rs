@@ -8,3 +8,4 @@ mod refusals;
 mod retractions;
 mod site;
 mod time;
+mod unordered;

@@ -6,7 +6,8 @@ use crate::suites::suites;
 use crate::tools;
 
 pub fn gate(given: &Given) -> Outcome {
-    random(given, 1, 1_000)
+    random(given, 1, 1_000)?;
+    suites(&["sql::scripts::unordered"]).run(given)
 }
 
 pub fn deep(given: &Given) -> Outcome {
@@ -14,7 +15,9 @@ pub fn deep(given: &Given) -> Outcome {
         ("sql::table_faults", [1, 40, 2_000]),
         ("sql::watermarks", [1, 4, 100]),
         ("sql::scripts::generated", [2, 40, 200]),
+        ("sql::scripts::unordered", [2, 40, 2_000]),
     ];
+    tools::python()?;
     for (suite, counts) in simulated {
         let seeds = format!(
             "{}..{}",

@@ -287,10 +287,16 @@ fn note_chosen_minimum(
     }
 
     if *resource == ConfigResource::new(ConfigResourceType::Broker, "") {
-        return cluster_minimum_record(image).filter(|_| !is_removal);
+        return if is_removal {
+            None
+        } else {
+            cluster_minimum_record(image)
+        };
+    } else if resource.kind != ConfigResourceType::Topic.code() {
+        return None;
     }
-    let is_topic = resource.kind == ConfigResourceType::Topic.code();
-    let topic = image.topic(&resource.name).filter(|_| is_topic)?;
+
+    let topic = image.topic(&resource.name)?;
     let following = Following::of(image, topic.id);
     if following.minimum && is_removal {
         changes.retain(|(key, _)| key != MIN_INSYNC_REPLICAS);

@@ -31,14 +31,14 @@ pub(crate) enum Event<'a> {
     CameBack(UncleanReturn),
 }
 
-/// What a broker has kept of its records when it registers again.
+/// The kind of a broker's last stop, which tells how many of its records it has kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
-    /// Everything, since it stopped cleanly.
+    /// The broker stopped cleanly, and has all its records.
     Clean,
-    /// All that it had acknowledged, unless its disks were restored from a snapshot.
+    /// The broker has all that it had acknowledged, unless its disks are from a snapshot.
     Synced,
-    /// Any part.
+    /// The broker may have lost any of its records.
     Lossy,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct EpochAnswer {
     pub high_watermark: i64,
 }
 
-/// What is known so far of another replica's log.
+/// The facts about another replica's log that its responses have given so far.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerLog {
     pub broker: i32,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::change::Change;
+use super::seen::{Marker, Seen};
 use super::{SessionWindows, TimeWindows};
+use crate::serdes::bytes_of;
 use crate::topology::StoreId;
 use crate::{Context, Record, Result, Serde, Session, Shared, Windowed};
 
@@ -17,6 +19,8 @@ pub(crate) struct Aggregate<K, A> {
     /// The supplier of the initial value. It returns `None` for `reduce`.
     pub initial: Initial<A>,
     pub merge: Merge<K, A>,
+    /// The store of the values that the aggregates have [seen](Seen).
+    pub seen: Option<StoreId>,
 }
 
 pub(crate) type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
@@ -29,6 +33,7 @@ pub(crate) type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send
 pub struct Fold<'a, K, V, A> {
     pub(super) aggregate: &'a Aggregate<K, A>,
     pub(super) add: &'a Add<K, V, A>,
+    pub(super) marker: Option<&'a Marker<V>>,
     pub(super) record: &'a Record<K, V>,
 }
 
@@ -93,7 +98,17 @@ impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
         } else {
             None
         };
-        let change = Change::new((self.add)(&record.key, &record.value, before), old);
+
+        let marked = match self.marker.zip(self.aggregate.seen) {
+            Some((marker, store)) => {
+                let task = &mut *cx.task;
+                let key = &bytes_of(&key)?;
+                Some(marker(&record.value, &mut Seen { task, store, key })?)
+            }
+            None => None,
+        };
+        let value = marked.as_ref().unwrap_or(&record.value);
+        let change = Change::new((self.add)(&record.key, value, before), old);
         cx.update(
             Some(store),
             record
@@ -200,6 +215,7 @@ impl Windows for SessionWindows {
             store,
             initial,
             merge,
+            ..
         } = fold.aggregate;
         let record = fold.record;
         let key = &record.key;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use super::aggregate::{Add, Aggregate, Fixed, Fold, Initial, Merge, Unwindowed, Windows};
 use super::change::Change;
 use super::graph::OldValueSource;
+use super::seen::{Marker, Seen};
 use super::{GraphPosition, KTable, Materialized, SessionWindows};
 use crate::state::Layout;
 use crate::topology::{NodeKind, StoreId, Timing};
-use crate::{Record, Serde, Session, Shared};
+use crate::{Record, Result, Serde, Session, Shared, StoreBuilder};
 
 const AGGREGATE: &str = "KSTREAM-AGGREGATE";
 const COGROUP: &str = "COGROUPKSTREAM-AGGREGATE";
@@ -24,7 +25,8 @@ pub struct KGroupedStream<K, V, W = Unwindowed> {
     /// The user's name for the repartition topic.
     topic: Option<String>,
     windows: W,
-    types: PhantomData<fn() -> (K, V)>,
+    marker: Option<Marker<V>>,
+    types: PhantomData<fn() -> K>,
 }
 
 impl<K: Serde, V: Serde> KGroupedStream<K, V> {
@@ -35,6 +37,7 @@ impl<K: Serde, V: Serde> KGroupedStream<K, V> {
             place,
             topic,
             windows: Unwindowed,
+            marker: None,
             types: PhantomData,
         }
     }
@@ -48,6 +51,7 @@ impl<K: Serde, V: Serde> KGroupedStream<K, V> {
             place: self.place.clone(),
             topic: self.topic.clone(),
             windows,
+            marker: None,
             types: PhantomData,
         }
     }
@@ -117,17 +121,23 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         merge: Merge<K, A>,
     ) -> KTable<W::Key<K>, A> {
         let store = declare_store(&self.place, prefix, self.windows);
+        let seen = self
+            .marker
+            .is_some()
+            .then(|| declare_seen(&self.place, store));
+        let stores = Vec::from_iter([store].into_iter().chain(seen));
         let name = self.place.name(prefix);
         let (parent, step) = self.cogroup_input(self.windows, add)(Aggregate {
             store,
             initial,
             merge,
+            seen,
         });
         KTable::from_store(
             with_windows(
                 parent
                     .then(&name, step)
-                    .using(&[store])
+                    .using(&stores)
                     .timed(timing(self.windows)),
                 self.windows,
             ),
@@ -145,11 +155,13 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
     ) -> CogroupInput<K, A> {
         let place = self.place.clone();
         let topic = self.topic.clone();
+        let marker = self.marker.clone();
         Rc::new(move |aggregate| {
             let topic = topic
                 .clone()
                 .unwrap_or_else(|| place.topology().stores[aggregate.store].name.clone());
             let add = add.clone();
+            let marker = marker.clone();
             let step = NodeKind::step(move |cx, record: Record<K, V>| {
                 if record.key.is_null() {
                     Ok(())
@@ -159,6 +171,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
                         &Fold {
                             aggregate: &aggregate,
                             add: &add,
+                            marker: marker.as_ref(),
                             record: &record,
                         },
                     )
@@ -170,6 +183,17 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
 }
 
 impl<K: Serde, V: Serde, W: Fixed> KGroupedStream<K, V, W> {
+    /// Passes each value through `marker` before the following aggregation adds it to a window.
+    /// `marker` can tell whether the window has [`Seen`] a value before, as a distinct count must.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn marked_by(&self, marker: impl Fn(&V, &mut Seen<'_>) -> Result<V> + Shared) -> Self {
+        Self {
+            marker: Some(Arc::new(marker)),
+            ..self.clone()
+        }
+    }
+
     /// Folds the records of each key and window with `add`, beginning with `initial()`.
     pub fn aggregate<A: Serde>(
         &self,
@@ -255,6 +279,7 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
             store,
             initial,
             merge,
+            seen: None,
         };
         let members: Vec<_> = self
             .members
@@ -346,6 +371,17 @@ fn declare_store(place: &GraphPosition, prefix: &str, windows: impl Windows) -> 
         };
     }
     place.topology().declare_store(store)
+}
+
+/// Declares the store of the values that the aggregates in the store `aggregates` have seen.
+fn declare_seen(place: &GraphPosition, aggregates: StoreId) -> StoreId {
+    let aggregates = place.topology().stores[aggregates].clone();
+    place.topology().declare_store(StoreBuilder {
+        name: format!("{}-seen", aggregates.name),
+        // An entry is written once, so a cache has nothing to merge.
+        is_cached: false,
+        ..aggregates
+    })
 }
 
 /// Describes how an aggregation depends on event time, by the grace period that its `windows` allow

@@ -32,7 +32,7 @@ use crate::task::{Disorder, Lanes, ObservedTime, Progress, Watermark};
 use crate::topology::{NodeId, Plan, Stage};
 
 /// The bounds of the pause between rounds, which grows with the time that tasks have been stalled.
-const PAUSE_MS_MIN: i64 = 50;
+const PAUSE_MS_MIN: i64 = 3;
 const PAUSE_MS_MAX: i64 = 1_000;
 /// The stall after which a thread commits early, and the least time between such commits.
 const STALL_MS: i64 = 100;

@@ -13,6 +13,7 @@ mod lanes;
 mod lookahead;
 mod metrics;
 mod output;
+mod raised;
 mod reload;
 mod replay;
 mod schedule;
@@ -35,6 +36,7 @@ pub(crate) use self::lanes::{
 pub use self::lookahead::Lookahead;
 pub use self::metrics::TaskMetrics;
 pub(crate) use self::output::{OutgoingRecord, Output, Route};
+pub use self::raised::{catch, raise};
 pub(crate) use self::reload::TableLoad;
 pub(crate) use self::replay::ReplayState;
 use self::schedule::Schedule;
@@ -310,7 +312,7 @@ impl Task {
         let mut instance = self.instances[node]
             .take()
             .expect("a topology has no cycle");
-        let outcome = instance.call(self, node, call);
+        let outcome = catch(|| instance.call(self, node, call));
         self.instances[node] = Some(instance);
         outcome
     }

@@ -158,6 +158,15 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
         return Err(Code::BadStatement.because(sentence));
     }
 
+    if let Some((topic, refusal)) = change.must_be_empty.take()
+        && server.clients.topic(&topic).await?.is_some()
+    {
+        let spans = spans_of(&server.clients.admin()?, &topic).await?;
+        if spans.values().any(|span| !span.is_empty()) {
+            return Err(refusal.into());
+        }
+    }
+
     for effect in &change.decision.effects {
         if let Effect::CreateTopic {
             name,
@@ -171,9 +180,10 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
             // Left unnamed, the same factor goes on to follow the cluster, as the source's does.
             let is_default =
                 *inherits_replicas && *replicas == context.clients.default_replicas(name).await;
+            let replicas = if is_default { None } else { *replicas };
             let topic = NewTopic::new(name)
                 .partitions(*partitions)
-                .replication_factor(replicas.filter(|_| !is_default).unwrap_or(-1));
+                .replication_factor(replicas.unwrap_or(-1));
             create_topic(context, name, topic, configs, *inherits_retention).await?;
         }
     }

@@ -12,7 +12,7 @@ use crate::{Error, ErrorKind, Result};
 
 /// The planner's version. Increment it when the same SQL would give other stores or internal
 /// topics.
-pub(crate) const PLANNER_VERSION: u32 = 3;
+pub(crate) const PLANNER_VERSION: u32 = 4;
 /// The most characters of a query's id that go into a topic's name. This leaves room for store
 /// names within the limit of 249.
 const ID_CHARS_MAX: usize = 100;
@@ -77,6 +77,9 @@ pub(crate) struct Creation {
     pub retention_ms: i64,
     /// The `max.message.bytes` of its internal topics, unless they have the brokers' default.
     pub message_bytes_max: Option<i32>,
+    /// Whether its aggregates keep each distinct value, and take doubles back without rounding.
+    #[serde(default)]
+    pub has_exact_states: bool,
 }
 
 impl Creation {
@@ -91,6 +94,7 @@ impl Creation {
                 RETENTION_MS_MAX
             },
             message_bytes_max,
+            has_exact_states: true,
         }
     }
 
@@ -231,8 +235,8 @@ impl PersistentQuery {
 
     /// Returns the server's Streams configuration `base`, overridden by the query's own settings.
     pub fn streams_config(&self, service_id: &str, base: StreamsConfig) -> StreamsConfig {
-        let retracts = self.writes_sink() && self.plan().is_ok_and(|plan| plan.retracts());
-        let settings = if retracts {
+        let needs_transactions = |plan: Plan| plan.needs_transactions();
+        let settings = if self.writes_sink() && self.plan().is_ok_and(needs_transactions) {
             &self.settings.with_transactions()
         } else {
             &self.settings

@@ -25,7 +25,7 @@ impl Catalog {
         let readers: Vec<_> = writers.clone().chain([query]).collect();
         let sources = readers.iter().flat_map(|reader| &reader.sources);
         let ended = sources
-            .filter(|source| self.former_sinks.get(&source.topic) == Some(&SourceKind::Stream))
+            .filter(|source| self.has_former_stream(&source.topic))
             .map(|source| Stage::ended(&source.topic));
 
         // A query that cannot be built writes nothing.
@@ -64,10 +64,8 @@ impl Catalog {
     /// Tells whether persistent queries may have written the topic's records out of timestamp
     /// order.
     pub fn is_out_of_order(&self, topic: &str) -> bool {
-        let is_mixed = |topic: &str| {
-            self.former_sinks.get(topic) == Some(&SourceKind::Stream)
-                || self.writers_of_topic(topic).count() > 1
-        };
+        let is_mixed =
+            |topic: &str| self.has_former_stream(topic) || self.writers_of_topic(topic).count() > 1;
         let disorders = |writer: &PersistentQuery| {
             writer.sink.kind == SourceKind::Stream
                 && (writer.ordered_tasks_max().is_none()

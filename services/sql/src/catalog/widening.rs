@@ -144,7 +144,10 @@ fn key_types(plan: &Plan) -> Vec<Option<Type>> {
     let distinct = groups
         .clone()
         .flat_map(|grouping| &grouping.aggregates)
-        .filter(|aggregate| OF_DISTINCT_VALUES.contains(&aggregate.name()));
+        .filter(|aggregate| {
+            // The store of distinct inputs has digests, which do not change with a number's type.
+            OF_DISTINCT_VALUES.contains(&aggregate.name()) && !aggregate.is_distinct
+        });
     let of_whole_row = (plan.partition_by.iter().flatten())
         .chain(groups.flat_map(|grouping| &grouping.keys))
         .chain(distinct.map(|aggregate| &aggregate.input));

@@ -23,6 +23,9 @@ pub struct Change {
     pub after: Catalog,
     pub started: Option<PersistentQuery>,
     pub warnings: Vec<String>,
+    /// A topic that must have no records, and the error to give if it has some. Nothing may be
+    /// applied before the caller has looked.
+    pub must_be_empty: Option<(String, Error)>,
     is_creation: bool,
 }
 
@@ -95,12 +98,26 @@ impl<H: Host> Executor<'_, H> {
             }
         }
 
+        // A stream cannot take rows back, so reading its sources again would give each row twice.
+        let is_creation = matches!(statement, Statement::Create(_));
+        let must_be_empty = match &started {
+            Some(query)
+                if is_creation
+                    && self.settings.get(OFFSET_RESET).is_none()
+                    && before.has_former_rows_of(query) =>
+            {
+                Some((query.sink.topic.clone(), repeats_rows(&query.sink.topic)))
+            }
+            _ => None,
+        };
+
         Ok(Change {
+            must_be_empty,
             decision,
             after,
             started,
             warnings: Vec::new(),
-            is_creation: matches!(statement, Statement::Create(_)),
+            is_creation,
         })
     }
 
@@ -212,6 +229,15 @@ impl Change {
             .collect();
         entity
     }
+}
+
+/// Returns the refusal of a query whose `topic` has the rows of an earlier one.
+fn repeats_rows(topic: &str) -> Error {
+    Error::invalid(format!(
+        "The topic {topic} has the rows of an earlier query, which this one would write again. \
+         To compute them anew, delete that topic or name another KAFKA_TOPIC. To keep them and add \
+         only new rows, SET 'auto.offset.reset'='latest' first."
+    ))
 }
 
 /// Returns the query in a `SELECT`, `CREATE … AS` or `INSERT INTO … SELECT` statement, or `None`

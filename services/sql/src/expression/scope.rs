@@ -64,6 +64,10 @@ pub struct Rules {
     pub(crate) is_running: bool,
     /// Whether aggregates take rows back, as those over a table do.
     pub(crate) retracts: bool,
+    /// Whether the states of aggregates are merged, as those of sessions are.
+    pub(crate) merges: bool,
+    /// Whether the stored states are sketches of distinct values, and sums that round.
+    pub(crate) has_inexact_states: bool,
     /// `ksql.functions.collect_list.limit`
     pub(crate) collect_list_limit: Option<usize>,
     /// `ksql.functions.collect_set.limit`

@@ -2,7 +2,9 @@
 
 mod bounded;
 mod distinct;
+mod exact;
 mod kept;
+mod sketch;
 mod sums;
 
 use std::borrow::Cow;
@@ -12,7 +14,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 pub(super) use self::bounded::{BOUNDED, POSTGRES};
-use self::distinct::CountDistinct;
+pub(crate) use self::distinct::digest;
 use self::kept::{ByOffset, Collect, MinMax, TopK, ValueCounts};
 use self::sums::{Count, Moments, Statistic, Sum};
 use super::{Category, Form, Function, Implementation, NUMBERS, ORDERED, overload};
@@ -81,13 +83,14 @@ pub(super) const FUNCTIONS: &[Function] = &[
     AGGREGATE.function("CORRELATION", "Pearson's coefficient of the rows that have both numbers.",
         &[form("x DOUBLE, y DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Correlation))]),
     AGGREGATE.function("COUNT", "The number of rows for COUNT(*), else of the values that are not NULL.",
-        &[form("value T? -> BIGINT", |_| Ok(Box::new(Count)))]),
-    AGGREGATE.function("COUNT_DISTINCT",
-        "The number of distinct values. Beyond 2,047 a running query estimates it, with a standard error of 0.8 %.",
-        &[form("value T -> BIGINT", CountDistinct::bind)]),
+        &[form("value T? -> BIGINT", |binding| {
+            if binding.is_distinct { distinct::bind_count(binding) } else { Ok(Box::new(Count)) }
+        })]),
+    AGGREGATE.function("COUNT_DISTINCT", "The number of distinct values, as of COUNT(DISTINCT value).",
+        &[form("value T -> BIGINT", distinct::bind_count)]),
     AGGREGATE.function("EARLIEST_BY_OFFSET", "The first value, or the first n. NULL is ignored unless that is turned off.",
         by_offset!(false)),
-    AGGREGATE.function("HISTOGRAM", "How often each of the first 1,000 distinct values occurs.",
+    AGGREGATE.function("HISTOGRAM", "How often each distinct value occurs.",
         &[form("value STRING -> MAP<STRING, BIGINT>", |binding| ValueCounts::bind(binding, true))]),
     AGGREGATE.function("LATEST_BY_OFFSET", "The last value, or the last n. NULL is ignored unless that is turned off.",
         by_offset!(true)),
@@ -120,7 +123,7 @@ pub(crate) struct Aggregate {
     state_type: Type,
     /// The implied time type of the first argument, if the result is one of its values.
     pub(crate) times: Option<Type>,
-    /// Each distinct input is to be added once. Only a bounded query does this.
+    /// Each distinct input is to be added once, which is up to the caller.
     pub(crate) is_distinct: bool,
     /// `FILTER` and `ORDER BY` of a bounded query, whose planner compiles them.
     pub(crate) filter: Option<Expr>,
@@ -142,6 +145,11 @@ pub(super) struct Binding<'a> {
 }
 
 impl Binding<'_> {
+    /// Tells whether the aggregate takes doubles back, and has to do so without rounding.
+    fn subtracts_exactly(&self) -> bool {
+        self.rules.retracts && !self.rules.has_inexact_states
+    }
+
     /// Returns the type of the aggregate call's first argument, or `STRING` if that argument is
     /// missing or untyped.
     fn input_type(&self) -> Type {
@@ -247,12 +255,6 @@ impl Aggregate {
             return Err(Error::invalid("Expected an aggregate function."));
         };
 
-        if *distinct && scope.rules.is_running {
-            return Err(Error::invalid(
-                "Only a bounded query has DISTINCT. Use COUNT_DISTINCT or COLLECT_SET.",
-            ));
-        }
-
         let mut compiler = Compiler::new(scope);
         let function = overload::function(&compiler, name)?;
         if scope.rules.is_running && BOUNDED.iter().any(|bounded| bounded.name == function.name) {
@@ -293,6 +295,11 @@ impl Aggregate {
             is_distinct,
             ..
         } = binding;
+        if is_distinct && rules.merges {
+            return Err(Error::invalid(
+                "In sessions only COUNT takes DISTINCT. Use COLLECT_SET.",
+            ));
+        }
 
         let first = arguments
             .first()
@@ -389,7 +396,7 @@ impl Aggregate {
     /// Tells whether this aggregate function can subtract a row that it added earlier. Aggregating
     /// a table requires that, since its rows get updated and deleted.
     pub(crate) fn can_undo(&self) -> bool {
-        self.method.can_undo()
+        self.method.can_undo() && !self.is_distinct
     }
 
     /// Retracts a row that was added earlier.

@@ -29,6 +29,7 @@ fn example(function: &Function) -> (&'static str, String) {
 fn scope(is_running: bool) -> Scope {
     let mut scope = Scope::default();
     scope.rules.is_running = is_running;
+    scope.rules.merges = is_running;
     scope.push(Column::new(None, "X", Type::Integer));
     scope
 }
@@ -138,8 +139,11 @@ fn merging_and_undoing_agree_with_adding() {
 }
 
 #[test]
-fn a_large_distinct_count_is_near_and_small() {
-    let aggregate = aggregate("COUNT_DISTINCT(x)");
+fn a_stored_sketch_of_distinct_values_is_near_and_small() {
+    let mut scope = scope(true);
+    scope.rules.has_inexact_states = true;
+    let aggregate =
+        Aggregate::new(&scope, &parse_expression("COUNT_DISTINCT(x)").unwrap()).unwrap();
     let of = |numbers: std::ops::Range<i32>| state(&aggregate, numbers.map(Some).enumerate());
     assert_eq!(aggregate.result(&of(0..2047)), Value::Int64(2047));
     let mut merged = of(0..1000);

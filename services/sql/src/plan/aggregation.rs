@@ -141,6 +141,12 @@ impl Clauses {
         let is_table = plan.kind == SourceKind::Table;
         let mut input = scope.clone();
         input.rules.retracts = is_table;
+        input.rules.merges = self
+            .window
+            .is_some_and(|window| matches!(window.kind, WindowKind::Session { .. }));
+        input.rules.has_inexact_states = !plan
+            .creation
+            .is_some_and(|creation| creation.has_exact_states);
         let mut grouping = Grouping::new(&input, &self.group_by, self.outputs(values))?;
         if is_table {
             self.check_table(&grouping)?;
@@ -232,6 +238,12 @@ impl Clauses {
 }
 
 impl Aggregation {
+    /// Tells whether an aggregate takes each distinct value once, for which they are stored.
+    pub(crate) fn has_distinct_inputs(&self) -> bool {
+        let mut aggregates = self.grouping.aggregates.iter();
+        aggregates.any(|aggregate| aggregate.is_distinct)
+    }
+
     /// Returns the window type of the result's keys, or `None` if it is not windowed.
     pub(super) fn source_window(&self) -> Option<SourceWindow> {
         self.window.map(|window| match window.kind {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_streams::{
-    KGroupedStream, KStream, KTable, Materialized, Serde, Session, SessionWindows, Suppressed,
-    TimeWindows, Windowed,
+    Fixed, KGroupedStream, KStream, KTable, Materialized, Seen, Serde, Session, SessionWindows,
+    Suppressed, TimeWindows, Windowed,
 };
 
 use super::Evaluator;
@@ -15,7 +15,7 @@ use super::topology::{Flow, RESULT_STORE, TopologyAssembler};
 use crate::Value;
 use crate::catalog::Creation;
 use crate::expression::{Context, Expression, coerce};
-use crate::functions::Aggregate;
+use crate::functions::{Aggregate, digest};
 use crate::plan::Aggregation;
 use crate::syntax::{Window, WindowKind};
 
@@ -69,20 +69,8 @@ struct AggregationInner {
 
 type UpdateFn = fn(&Aggregate, &mut Value, &[Value], &mut Context) -> Result<(), String>;
 
-/// Adds the query's aggregation to the topology, and returns the stream of its result rows. A row
-/// in which an aggregate function has failed causes a processing error.
+/// Adds the query's aggregation to the topology, and returns the stream of its result rows.
 pub(super) fn aggregate(
-    assembly: &TopologyAssembler<'_>,
-    finisher: SharedAggregation,
-    flow: Flow,
-) -> KStream<Key, Row> {
-    add_aggregation_unchecked(assembly, &finisher, flow)
-        .try_map_values(move |_, row| finisher.check_failure(row))
-}
-
-/// Adds a query's aggregation to the Streams topology, and returns the stream of result rows. Rows
-/// in which an aggregate function has failed are still included, so the caller must check for them.
-fn add_aggregation_unchecked(
     assembly: &TopologyAssembler<'_>,
     finisher: &SharedAggregation,
     flow: Flow,
@@ -109,7 +97,8 @@ fn add_aggregation_unchecked(
     let groups = finisher.group(&assembly.filter(events));
     let aggregation = &finisher.0.aggregation;
     let Some(window) = aggregation.window else {
-        return finisher.emit(&groups.materialized(RESULT_STORE).aggregate(initial, add));
+        let groups = finisher.with_distinct_marks(groups.materialized(RESULT_STORE));
+        return finisher.emit(&groups.aggregate(initial, add));
     };
     let store =
         Materialized::from(RESULT_STORE).retention(duration(window.retention_ms.unwrap_or(0)));
@@ -147,16 +136,11 @@ fn add_aggregation_unchecked(
             .grace(grace)
             .open_until(open_until_ms),
     );
+    let windows = finisher.with_distinct_marks(windows.materialized(store));
     finisher.emit_windows(
-        &windows.materialized(store).aggregate(initial, add),
+        &windows.aggregate(initial, add),
         Suppressed::until_window_closes(),
     )
-}
-
-/// Returns the error message of a row whose aggregation has failed, or `None` for any other row.
-/// The message is the last of the values that follow the row's `width` regular ones.
-fn failure_message(row: &Row, width: usize) -> Option<&str> {
-    row.0.as_ref()?.get(width..)?.last()?.as_str()
 }
 
 /// Returns the window's grace period. The default is 0 with `EMIT FINAL`, and otherwise the
@@ -275,8 +259,8 @@ impl SharedAggregation {
     }
 
     /// Applies `row` to a group's aggregate `states`, calling `apply` for each aggregate, and
-    /// returns the new states. The group gains `more_rows`. A failure is reported as an extra last
-    /// element holding the error message, which later fails the query.
+    /// returns the new states. The group gains `more_rows`. An aggregate that fails stops the
+    /// query, since all later results of its group would be wrong.
     fn update_states(&self, mut states: Row, row: &Row, apply: UpdateFn, more_rows: i64) -> Row {
         let evaluator = &self.0.evaluator;
         // A shorter row was not written by this query, but by another producer of its topic.
@@ -298,19 +282,47 @@ impl SharedAggregation {
         if evaluator.row_types.is_some() {
             evaluator.widen(row.to_mut());
         }
-        let mut all = self.aggregates().iter().zip(values.iter_mut());
-        let outcome = evaluator
-            .run(|cx| all.try_for_each(|(aggregate, state)| apply(aggregate, state, &row, cx)));
-        values.extend(outcome.err().map(Value::from));
+        let mut marks = row.iter().rev();
+        let mut is_new = || marks.next() == Some(&Value::Boolean(true));
+        evaluator.run(|cx| {
+            for (aggregate, state) in self.aggregates().iter().zip(values.iter_mut()) {
+                if !aggregate.is_distinct || is_new() {
+                    apply(aggregate, state, &row, cx).unwrap_or_else(ottla_streams::raise);
+                }
+            }
+        });
         states
+    }
+
+    /// Has the rows of `groups` marked by [`Self::mark`], if an aggregate takes distinct inputs.
+    fn with_distinct_marks<W: Fixed>(
+        &self,
+        groups: KGroupedStream<Key, Row, W>,
+    ) -> KGroupedStream<Key, Row, W> {
+        if !self.0.aggregation.has_distinct_inputs() {
+            return groups;
+        }
+        let this = self.clone();
+        groups.marked_by(move |row, seen| this.mark(row, seen))
+    }
+
+    /// Appends a flag to `row` for each aggregate of distinct inputs, the first one last. It tells
+    /// whether the row's input is new to the group.
+    fn mark(&self, row: &Row, seen: &mut Seen<'_>) -> ottla_streams::Result<Row> {
+        let mut row = row.clone().padded(self.0.aggregation.kept.len());
+        self.0.evaluator.widen(&mut row);
+        for (index, aggregate) in self.aggregates().iter().enumerate().rev() {
+            if aggregate.is_distinct {
+                let input = |cx: &mut Context| digest(index, &aggregate.input(&row, cx));
+                let is_new = seen.insert(self.0.evaluator.run(input))?;
+                row.push(is_new.into());
+            }
+        }
+        Ok(Row::of(row))
     }
 
     /// Combines the aggregate states of two sessions that merge.
     fn merge(&self, mut states: Row, others: Row) -> Row {
-        if failure_message(&others, self.aggregates().len()).is_some() {
-            return others;
-        }
-
         let pairs = states
             .0
             .iter_mut()
@@ -324,8 +336,7 @@ impl SharedAggregation {
     }
 
     /// Computes the result row of one `GROUP BY` key from its aggregate states, or a null row if
-    /// `HAVING` drops it. If an aggregate has failed, the row carries the error instead, so pass it
-    /// to [`Self::check_failure`].
+    /// `HAVING` drops it.
     pub(super) fn finish(&self, key: &Key, states: Row) -> Row {
         let AggregationInner {
             aggregation,
@@ -334,8 +345,6 @@ impl SharedAggregation {
         } = &*self.0;
         if states.is_null() {
             return states;
-        } else if let Some(reason) = failure_message(&states, self.aggregates().len()) {
-            return Row::of(vec![reason.into(); values.len() + 1]);
         }
 
         let mut row = Vec::with_capacity(aggregation.grouping.scope.columns().len());
@@ -361,16 +370,6 @@ impl SharedAggregation {
             .as_ref()
             .is_none_or(|having| evaluator.run(|cx| having.holds(&row, cx)));
         Row(holds.then(|| evaluator.all(values, &row)))
-    }
-
-    /// Fails if a result row carries the error of a failed aggregate function, and otherwise
-    /// returns the row unchanged. Continuing after such an error would make all later results for
-    /// the row's group wrong.
-    pub(super) fn check_failure(&self, row: Row) -> ottla_streams::Result<Row> {
-        match failure_message(&row, self.0.values.len()) {
-            Some(reason) => Err(ottla_streams::Error::processing(reason)),
-            None => Ok(row),
-        }
     }
 
     /// Streams a windowed aggregation's results. Normally every update is emitted. With `EMIT

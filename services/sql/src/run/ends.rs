@@ -6,7 +6,7 @@ use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Res
 
 use super::misfits::Misfits;
 use super::row::{Key, Row};
-use super::{Environment, Evaluator, Incident};
+use super::{Environment, Incident};
 use crate::catalog::{Column, PersistentQuery, Settings, Source};
 use crate::expression::coerce;
 use crate::format::{ReadError, Reading, RowReader, RowTime, RowWriter};
@@ -313,13 +313,12 @@ pub(super) struct TimestampAssigner {
     /// The column's position among the key's columns followed by the value's.
     position: usize,
     key_width: usize,
-    evaluator: Evaluator,
 }
 
 impl TimestampAssigner {
     /// Creates the processor that takes each record's timestamp from the sink's timestamp column.
     /// Returns `None` if the sink has no such column.
-    pub(super) fn new(sink: &Source, evaluator: &Evaluator) -> crate::Result<Option<Self>> {
+    pub(super) fn new(sink: &Source) -> crate::Result<Option<Self>> {
         let Some(time) = RowTime::new(sink)? else {
             return Ok(None);
         };
@@ -332,7 +331,6 @@ impl TimestampAssigner {
             time,
             position,
             key_width,
-            evaluator: evaluator.clone(),
         }))
     }
 }
@@ -349,10 +347,10 @@ impl Processor<Key, Row> for TimestampAssigner {
         };
         match self.time.of(value.unwrap_or(&Value::Null)) {
             Ok(timestamp) => cx.forward(record.with_timestamp(timestamp)),
-            Err(cause) => {
-                self.evaluator.report(format!("A row is left out: {cause}"));
-                Ok(())
-            }
+            Err(cause) => Err(ErrorKind::Production.because(format_args!(
+                "a row has no time for the result's TIMESTAMP: {cause}. To go on, give it one by \
+                 COALESCE or leave it out by a WHERE, with CREATE OR REPLACE"
+            ))),
         }
     }
 

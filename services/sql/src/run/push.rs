@@ -11,7 +11,7 @@ use ottla_streams::{
 use super::aggregation::{DAY_MS, grace_ms};
 use super::ends::SourceDecoder;
 use super::row::{Key, Row};
-use super::topology::{RECORD_BYTES_MAX, ROW_BYTES_MAX};
+use super::topology::RECORD_BYTES_MAX;
 use super::{Environment, Incident, Job};
 use crate::catalog::{CLOCK_DELAY, Catalog, Creation, Settings, TABLE_ROWS};
 use crate::plan::{Plan, Strategy, Target};
@@ -266,8 +266,7 @@ impl PushQuery {
 
         if self.made_bytes.swap(0, Ordering::Relaxed) > RECORD_BYTES_MAX {
             let message = format!(
-                "The query makes too much of one record: a row may grow by {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX), \
-                 and all its rows may have {RECORD_BYTES_MAX} (RECORD_BYTES_MAX)."
+                "The query makes over {RECORD_BYTES_MAX} bytes of one record (RECORD_BYTES_MAX)."
             );
             return Err(Error::new(ErrorKind::Limit, message));
         }

@@ -202,7 +202,7 @@ impl Materialization {
         let row = match &self.rows {
             StoreContents::Stored { width } => Some(row.padded(*width)),
             StoreContents::Aggregates(finisher) => {
-                finisher.check_failure(finisher.finish(key, row))?.0
+                ottla_streams::catch(|| Ok(finisher.finish(key, row)))?.0
             }
         };
         let row = match &self.types {

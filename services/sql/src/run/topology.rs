@@ -13,7 +13,7 @@ use super::ends::{SinkTypes, SourceDecoder, TimestampAssigner};
 use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, StoreContents};
-use super::{Environment, Evaluator, joins};
+use super::{Environment, Evaluator, joins, stop_at_limit};
 use crate::catalog::{OFFSET_RESET, PersistentQuery, Purpose, Settings, SinkOrder, TABLE_ROWS};
 use crate::expression::{Context, Expression};
 use crate::format::{PayloadWriter, RowWriter};
@@ -28,7 +28,7 @@ pub(super) const RESULT_STORE: &str = "Result";
 /// The most memory that the rows take which table functions make of one row.
 const EXPLODED_BYTES_MAX: usize = 128 << 20;
 /// The most that expressions may add to one row, beyond twice its size.
-pub(super) const ROW_BYTES_MAX: usize = 8 << 20;
+const ROW_BYTES_MAX: usize = 8 << 20;
 /// The most that a push query makes of one record: a join gives a row for each partner.
 pub(super) const RECORD_BYTES_MAX: usize = EXPLODED_BYTES_MAX + 2 * ROW_BYTES_MAX;
 
@@ -92,7 +92,7 @@ impl Job {
                     .try_map_values(move |key, row| types.apply(key, row));
             }
 
-            if let Some(stamper) = TimestampAssigner::new(&query.sink, &assembly.evaluator)? {
+            if let Some(stamper) = TimestampAssigner::new(&query.sink)? {
                 result = result
                     .named("Timestamp")
                     .process_values(move || stamper.clone(), &[]);
@@ -198,7 +198,7 @@ impl<'a> TopologyAssembler<'a> {
         }
 
         Ok(match (flow, SharedAggregation::new(self)) {
-            (flow, Some(finisher)) => aggregate(self, finisher, flow),
+            (flow, Some(finisher)) => aggregate(self, &finisher, flow),
             (Flow::Events(events), None) => self.project(self.partition(self.filter(events))),
             (table, None) => {
                 let values = self.plan.values.clone();
@@ -375,8 +375,7 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 
 impl Evaluator {
     /// Evaluates each expression against `row` to build an output row. A value that would make the
-    /// output too large (see `ROW_BYTES_MAX`) becomes NULL and is logged as an error. It also ends
-    /// the query, if that is a push query.
+    /// output too large (see `ROW_BYTES_MAX`) fails the query.
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
         let count = |bytes| {
             self.made_bytes
@@ -393,8 +392,9 @@ impl Evaluator {
             let bytes = weight(&value);
             let beyond = (row_bytes + bytes).saturating_sub(ROW_BYTES_MAX);
             if beyond > 0 && beyond > 2 * row.iter().map(weight).sum::<usize>() {
-                cx.report(|| format!("A value is NULL, since its row would grow by over {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX)."));
-                count(RECORD_BYTES_MAX + 1);
+                stop_at_limit(format_args!(
+                    "a row would grow by over {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX)"
+                ));
                 return Value::Null;
             }
 
@@ -412,8 +412,7 @@ impl Evaluator {
     }
 
     /// Expands one row into several with table functions such as `EXPLODE`, and evaluates
-    /// `selected` for each. Logs an error and returns no rows if their total size exceeds
-    /// `EXPLODED_BYTES_MAX`.
+    /// `selected` for each. Fails the query if their total size exceeds `EXPLODED_BYTES_MAX`.
     fn explode_row(
         &self,
         explosion: &Explosion,
@@ -428,9 +427,8 @@ impl Evaluator {
             let values = self.all(selected, &row);
             bytes += values.iter().map(weight).sum::<usize>();
             if bytes > EXPLODED_BYTES_MAX {
-                let limit = format!("{EXPLODED_BYTES_MAX} bytes (EXPLODED_BYTES_MAX)");
-                self.report(format!(
-                    "A row is left out, since it gives rows of over {limit}."
+                stop_at_limit(format_args!(
+                    "a record gives rows of over {EXPLODED_BYTES_MAX} bytes (EXPLODED_BYTES_MAX)"
                 ));
                 return Vec::new();
             }

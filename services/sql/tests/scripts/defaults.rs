@@ -1,13 +1,10 @@
 //! Without a setting, a running query gives the answer of the same query run once.
 
-use super::site::{HOUR, MINUTE, Site, event};
-
-const DAY: i64 = 24 * HOUR;
+use super::site::{DAY, HOUR, MINUTE, Site, event};
 
 /// Returns a site whose session has no setting, with the streams `s` and `u`.
 fn site(seed: u64, partitions: i32) -> Site {
-    let mut site = Site::new(seed, &[]);
-    site.session.settings = Default::default();
+    let mut site = Site::without_settings(seed);
     site.streams(&["s", "u"], partitions, "");
     site
 }
@@ -119,4 +116,106 @@ fn a_result_with_old_times_outlasts_the_checks_of_retention() {
     site.until_rows("SELECT n FROM kept", &[[1]]);
     site.pass(MINUTE);
     assert_eq!(site.rows("SELECT n FROM kept"), [[1]]);
+}
+
+#[test]
+fn distinct_values_are_counted_exactly_and_a_histogram_has_them_all() {
+    let mut site = site(1, 1);
+    let time = site.now() - HOUR;
+    (0..5_000).for_each(|n| site.write(event("s", 0, [1, n % 2_500, time])));
+    site.run(
+        "CREATE TABLE whole AS SELECT k, COUNT_DISTINCT(n) AS c FROM s GROUP BY k;
+         CREATE TABLE daily AS SELECT k, COUNT(DISTINCT n) AS c FROM s WINDOW TUMBLING (SIZE 1 DAY) GROUP BY k;
+         CREATE TABLE visits AS SELECT k, COUNT_DISTINCT(n) AS c FROM s WINDOW SESSION (1 HOUR) GROUP BY k;
+         CREATE TABLE often AS SELECT k, HISTOGRAM(CAST(n AS STRING)) AS h FROM s WHERE ROWOFFSET <= 1000 GROUP BY k",
+    );
+    for table in ["whole", "daily", "visits"] {
+        site.until_rows(&format!("SELECT c FROM {table}"), &[[2_500]]);
+    }
+    site.until_rows("SELECT ARRAY_LENGTH(MAP_KEYS(h)) FROM often", &[[1_001]]);
+    let once = "SELECT ARRAY_LENGTH(MAP_KEYS(HISTOGRAM(CAST(n AS STRING)))) FROM s";
+    assert_eq!(site.rows(once), [[2_500]]);
+
+    // The changelog gives the values back.
+    site.kill(0, false);
+    site.start(0);
+    (2_499..2_501).for_each(|n| site.write(event("s", 0, [1, n, time])));
+    for table in ["whole", "daily", "visits"] {
+        site.until_rows(&format!("SELECT c FROM {table}"), &[[2_501]]);
+    }
+}
+
+#[test]
+fn a_double_that_leaves_a_table_leaves_no_trace_in_its_aggregates() {
+    let mut site = site(1, 1);
+    site.run(
+        "CREATE TABLE r (id INT PRIMARY KEY, k INT, x STRING) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS=1);
+         CREATE TABLE a AS SELECT k, COUNT(*) AS c, SUM(CAST(x AS DOUBLE)) AS total, AVG(CAST(x AS DOUBLE)) AS mean,
+             STDDEV_SAMP(CAST(x AS DOUBLE)) AS spread FROM r GROUP BY k",
+    );
+    let put = |site: &mut Site, id: i64, x: &str| {
+        let row = format!("INSERT INTO r VALUES ({id}, 1, '{x}')");
+        site.write(site.session.insert(&row));
+    };
+    for (id, x) in (1..).zip(["1", "1e20", "NaN"]) {
+        put(&mut site, id, x);
+    }
+    site.until_rows("SELECT c FROM a", &[[3]]);
+
+    put(&mut site, 2, "3");
+    put(&mut site, 3, "5");
+    site.until_rows(
+        "SELECT c FROM a WHERE total = 9 AND mean = 3 AND spread = 2",
+        &[[3]],
+    );
+}
+
+#[test]
+fn a_row_past_a_limit_stops_its_query_until_it_is_filtered_out() {
+    let large = "LPAD('', CAST(n AS INT), 'x')";
+    let cases = [
+        (
+            format!("LEN({large}) AS c"),
+            "",
+            200_000_000,
+            "MAX_EVALUATION_BYTES",
+        ),
+        (
+            "n AS c".to_owned(),
+            " AND LEN(LPAD('', CAST(n AS INT), 'x')) > 0",
+            200_000_000,
+            "MAX_EVALUATION_BYTES",
+        ),
+        (format!("{large} AS c"), "", 9_000_000, "ROW_BYTES_MAX"),
+        (
+            format!("EXPLODE(GENERATE_SERIES(1, 30)) AS i, {large} AS c"),
+            "",
+            5_000_000,
+            "EXPLODED_BYTES_MAX",
+        ),
+    ];
+    for (columns, condition, n, limit) in cases {
+        let mut site = site(1, 1);
+        site.write(event("s", 0, [0, n, site.now()]));
+        site.write(event("s", 0, [1, 1, site.now()]));
+        let from_key =
+            |k| format!("STREAM m AS SELECT k, {columns} FROM s WHERE k >= {k}{condition}");
+        let id = site.run(&format!("CREATE {}", from_key(0)));
+        site.until_failure(limit);
+        assert!(site.records("M").is_empty(), "{limit}");
+
+        site.run(&format!("PAUSE {id}"));
+        site.pass(2_000);
+        site.failures.clear();
+        site.run(&format!("CREATE OR REPLACE {}; RESUME {id}", from_key(1)));
+        site.until_rows("SELECT DISTINCT k FROM m", &[[1]]);
+    }
+}
+
+#[test]
+fn a_row_without_a_time_for_its_result_stops_the_query() {
+    let mut site = site(1, 1);
+    site.write(event("s", 0, [1, 0, site.now()]));
+    site.run("CREATE STREAM m WITH (TIMESTAMP='due') AS SELECT k, NULLIF(n, CAST(0 AS BIGINT)) AS due FROM s");
+    site.until_failure("COALESCE");
 }

@@ -22,7 +22,7 @@ const FUTURE_KEY: i64 = 95;
 const FAULTS: usize = 8;
 
 /// Returns the seeds of `OTTLA_SQL_SEEDS`, or else the `usual` ones, and prints each at its turn.
-fn seeds(usual: &str) -> impl Iterator<Item = u64> {
+pub fn seeds(usual: &str) -> impl Iterator<Item = u64> {
     let range = std::env::var("OTTLA_SQL_SEEDS").unwrap_or_else(|_| usual.to_owned());
     let (from, to) = range.split_once("..").expect("FROM..TO");
     (from.parse().unwrap()..to.parse().unwrap()).inspect(|seed| println!("seed {seed}"))

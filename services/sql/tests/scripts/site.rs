@@ -31,6 +31,7 @@ use crate::table_faults::process::Process;
 
 pub const MINUTE: i64 = 60_000;
 pub const HOUR: i64 = 60 * MINUTE;
+pub const DAY: i64 = 24 * HOUR;
 /// After this time without members a group has lost its offsets, and a changelog its tombstones.
 pub const EXPIRY_MS: i64 = MINUTE + 10_000;
 pub const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
@@ -143,6 +144,13 @@ impl Site {
         };
         site.start(0);
         site.pass(1_000);
+        site
+    }
+
+    /// Returns a site whose session has no setting.
+    pub fn without_settings(seed: u64) -> Self {
+        let mut site = Self::new(seed, &[]);
+        site.session.settings = Default::default();
         site
     }
 

@@ -31,6 +31,8 @@ pub(super) struct Change {
 /// topics.
 #[derive(Clone, Debug)]
 enum Step {
+    /// The statement fails with this error if the topic has records.
+    Check(Scan, Error),
     /// With `latest` a query begins at the offsets of its statement, and not when its group forms.
     Pin(PersistentQuery, Scan),
     Prepare,
@@ -74,7 +76,12 @@ impl Change {
                 Step::Delete
             }
             Some((query, topics)) => Step::Pin(query.clone(), cx.scan(topics)?),
-            None => Step::Prepare,
+            None => match &change.must_be_empty {
+                Some((topic, refusal)) => {
+                    Step::Check(cx.scan(vec![topic.clone()])?, refusal.clone())
+                }
+                None => Step::Prepare,
+            },
         };
         Ok(Self {
             change,
@@ -97,6 +104,14 @@ impl Change {
 
             self.step = match (&mut self.step, &mut cx.commands) {
                 _ if !cx.admin.is_idle() => return Ok(None),
+                (Step::Check(scan, refusal), _) => {
+                    if !scan.has_records(cx.now.monotonic, &mut cx.consumer)? {
+                        return Ok(None);
+                    } else if !scan.records.is_empty() {
+                        return Err(refusal.clone());
+                    }
+                    Step::Prepare
+                }
                 (Step::Pin(query, scan), _) => {
                     if !scan.resolve_end_offsets(&cx.consumer) {
                         return Ok(None);

@@ -201,10 +201,12 @@ impl<S: LogStore> Shard<S> {
         };
         // An outdated proposal would replace one that this replica has made as the leader.
         let current = self.published.image.partition(id.topic_id, id.partition);
-        let compared = round.image.partition(id.topic_id, id.partition);
-        let Some(registration) = compared.filter(|_| compared == current) else {
+        let Some(registration) = round.image.partition(id.topic_id, id.partition) else {
             return;
         };
+        if current != Some(registration) {
+            return;
+        }
 
         let now = cx.now.monotonic;
         if !round.lacks_response {

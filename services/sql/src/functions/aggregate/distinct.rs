@@ -1,65 +1,104 @@
-//! `COUNT_DISTINCT` in at most 16 KiB for each group.
-//!
-//! The state is the sorted hashes of the values, until they would fill that room. From then on it
-//! is the registers of a HyperLogLog. Its length tells the two apart.
+//! The distinct values of an aggregate in a running query, which are told apart by their digests.
 
+use md5::{Digest as _, Md5};
+
+use super::sketch::Sketch;
 use super::sums::Count;
 use super::{Aggregator, Binding};
 use crate::expression::{Context, EvaluationError};
 use crate::{Result, Type, Value, values};
 
-const INDEX_BITS: u32 = 14;
-const REGISTERS: usize = 1 << INDEX_BITS;
+/// Stands for a value in a store. Digests are stored, so their computation cannot change.
+pub(crate) type Digest = [u8; 16];
 
-/// The aggregate function `COUNT_DISTINCT`, for an argument of the given type.
-#[derive(Debug)]
-pub(super) struct CountDistinct(Type);
-
-impl CountDistinct {
-    /// Creates the implementation of `COUNT_DISTINCT`. A running query has to store each group's
-    /// state in one record, so it uses a HyperLogLog sketch.
-    pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Aggregator>> {
-        if !binding.rules.is_running {
-            binding.is_distinct = true;
-            return Ok(Box::new(Count));
-        }
-        binding.state_type = Some(Type::Bytes);
-        Ok(Box::new(CountDistinct(binding.input_type())))
+/// Creates the implementation of `COUNT_DISTINCT`.
+pub(super) fn bind_count(binding: &mut Binding<'_>) -> Result<Box<dyn Aggregator>> {
+    let rules = binding.rules;
+    binding.is_distinct = !rules.has_inexact_states && !rules.merges;
+    if binding.is_distinct {
+        return Ok(Box::new(Count));
     }
-}
 
-/// Moves the bytes out of a `COUNT_DISTINCT` aggregate's state, leaving NULL. The bytes are either
-/// the sorted hashes of the values seen or a HyperLogLog sketch.
-fn take_state_bytes(state: &mut Value) -> Vec<u8> {
-    if let Value::Bytes(bytes) = std::mem::take(state) {
-        bytes.into()
+    binding.state_type = Some(Type::Bytes);
+    Ok(if rules.has_inexact_states {
+        Box::new(Sketch(binding.input_type()))
     } else {
-        Vec::new()
-    }
+        Box::new(SessionCount)
+    })
 }
 
-/// Adds a value's hash to the state of a distinct count. The state starts as a sorted list of
-/// hashes, and becomes HyperLogLog registers when that list is full.
-fn insert(state: &mut Vec<u8>, hash: [u8; 8]) {
-    if state.len() == REGISTERS {
-        let hash = u64::from_be_bytes(hash);
-        let register = &mut state[(hash >> (64 - INDEX_BITS)) as usize];
-        *register =
-            (*register).max((hash << INDEX_BITS | 1 << (INDEX_BITS - 1)).leading_zeros() as u8 + 1);
-    } else if let Err(position) = state.as_chunks().0.binary_search(&hash) {
-        state.splice(position * 8..position * 8, hash);
-        if state.len() >= REGISTERS {
-            let hashes = std::mem::replace(state, vec![0; REGISTERS]);
-            hashes
-                .as_chunks()
-                .0
-                .iter()
-                .for_each(|hash| insert(state, *hash));
+/// Returns the digest of the `input` of a query's aggregate number `index`. Values have the same
+/// digest if a bounded query takes them for equal, also across the widening of a column.
+pub(crate) fn digest(index: usize, input: &Value) -> Digest {
+    let mut hasher = Md5::new();
+    hasher.update((index as u64).to_be_bytes());
+    feed(&mut hasher, input);
+    hasher.finalize().into()
+}
+
+fn feed(hasher: &mut Md5, value: &Value) {
+    let mut put = |kind: u8, bytes: &[u8]| {
+        hasher.update([kind]);
+        hasher.update((bytes.len() as u32).to_be_bytes());
+        hasher.update(bytes);
+    };
+    match value {
+        Value::Null => put(0, &[]),
+        Value::Boolean(flag) => put(1, &[u8::from(*flag)]),
+        Value::String(text) => match values::parse_instant(text) {
+            Some(ns) => put(2, &ns.to_be_bytes()),
+            None => put(3, text.as_bytes()),
+        },
+        Value::Bytes(bytes) => put(3, bytes),
+        Value::Date(number) | Value::Time(number) => put(2, &number.to_be_bytes()),
+        Value::Timestamp(ms) => put(2, &ms.to_be_bytes()),
+        Value::Float32(number) => feed(hasher, &f64::from(*number).into()),
+        Value::Float64(number) if number.is_nan() => put(4, &[]),
+        // Adding zero makes −0 positive.
+        Value::Float64(number) => put(4, &(number + 0.0).to_be_bytes()),
+        Value::Decimal(number) => put(5, number.normalized().to_plain_string().as_bytes()),
+        Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => {
+            put(5, value.as_i64().unwrap_or(0).to_string().as_bytes());
+        }
+        Value::Array(parts) | Value::Struct(parts) => {
+            put(6, &(parts.len() as u64).to_be_bytes());
+            parts.iter().for_each(|part| feed(hasher, part));
+        }
+        Value::Map(entries) => {
+            let pair = |(key, value): &(Value, Value)| [digest(0, key), digest(0, value)];
+            let mut pairs: Vec<_> = entries.iter().map(pair).collect();
+            pairs.sort_unstable();
+            put(7, pairs.as_flattened().as_flattened());
         }
     }
 }
 
-impl Aggregator for CountDistinct {
+/// Moves the bytes out of an aggregate's state, leaving NULL.
+pub(super) fn take_bytes(state: &mut Value) -> Vec<u8> {
+    match std::mem::take(state) {
+        Value::Bytes(bytes) => bytes.into(),
+        _ => Vec::new(),
+    }
+}
+
+/// `COUNT_DISTINCT` of a session. Sessions merge, so the state is all the digests, in their order.
+#[derive(Debug)]
+struct SessionCount;
+
+impl SessionCount {
+    fn insert(state: &mut Value, more: &[Digest]) {
+        let mut bytes = take_bytes(state);
+        for digest in more {
+            if let Err(index) = bytes.as_chunks().0.binary_search(digest) {
+                let position = index * size_of::<Digest>();
+                bytes.splice(position..position, *digest);
+            }
+        }
+        *state = bytes.into();
+    }
+}
+
+impl Aggregator for SessionCount {
     fn initial(&self) -> Value {
         Vec::<u8>::new().into()
     }
@@ -71,56 +110,53 @@ impl Aggregator for CountDistinct {
         _: &mut Context,
     ) -> Result<(), EvaluationError> {
         if !input.is_null() {
-            let mut json = String::new();
-            let mut bytes = take_state_bytes(state);
-            values::write_json(&mut json, input, &self.0);
-            insert(
-                &mut bytes,
-                twox_hash::XxHash64::oneshot(0, json.as_bytes()).to_be_bytes(),
-            );
-            *state = bytes.into();
+            Self::insert(state, &[digest(0, input)]);
         }
         Ok(())
     }
 
     fn merge(&self, state: &mut Value, mut other: Value) {
-        let mut both = [take_state_bytes(state), take_state_bytes(&mut other)];
-        both.sort_by_key(Vec::len);
-        let [smaller, mut larger] = both;
-        match smaller.len() {
-            REGISTERS => larger
-                .iter_mut()
-                .zip(smaller)
-                .for_each(|(kept, other)| *kept = other.max(*kept)),
-            _ => smaller
-                .as_chunks()
-                .0
-                .iter()
-                .for_each(|hash| insert(&mut larger, *hash)),
-        }
-        *state = larger.into();
+        Self::insert(state, take_bytes(&mut other).as_chunks().0);
     }
 
     fn result(&self, state: &Value) -> Value {
-        let bytes = state.as_bytes().map_or(&[][..], |bytes| bytes);
-        if bytes.len() != REGISTERS {
-            return Value::Int64(bytes.len() as i64 / 8);
+        let length = state.as_bytes().map_or(0, |bytes| bytes.len());
+        Value::Int64((length / size_of::<Digest>()) as i64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_formats::decimal;
+
+    use super::*;
+
+    #[test]
+    fn equal_values_have_one_digest() {
+        let number = |text| Value::from(decimal::parse(text).unwrap());
+        let alike = [
+            [100_i32.into(), number("100.00")],
+            [0_i64.into(), number("0.0")],
+            [0.0.into(), (-0.0).into()],
+            [
+                "2024-03-01T00:00:00Z".into(),
+                "2024-03-01T09:00:00+09:00".into(),
+            ],
+        ];
+        for [left, right] in &alike {
+            assert_eq!(digest(0, left), digest(0, right), "{left:?}");
+            assert_ne!(digest(0, left), digest(1, right));
         }
 
-        let size = REGISTERS as f64;
-        let empty = bytes.iter().filter(|register| **register == 0).count() as f64;
-        let sum: f64 = bytes
-            .iter()
-            .map(|register| 1.0 / (1_u64 << (register % 64)) as f64)
-            .sum();
-        let estimate = 0.7213 / (1.0 + 1.079 / size) * size * size / sum;
+        let list = |texts: [&str; 2]| digest(0, &Value::Array(texts.map(Value::from).into()));
+        assert_ne!(list(["ab", "c"]), list(["a", "bc"]));
+    }
 
-        // While many registers are empty, their number is the better measure.
-        let estimate = if estimate <= 2.5 * size && empty > 0.0 {
-            size * (size / empty).ln()
-        } else {
-            estimate
-        };
-        Value::Int64(estimate.round() as i64)
+    #[test]
+    fn the_stored_digests_stay() {
+        assert_eq!(
+            hex::encode(digest(1, &"서울".into())),
+            "7659e9e0aebbe5455468c2c54b78c9d2"
+        );
     }
 }

@@ -9,9 +9,6 @@ use crate::expression::{Context, EvaluationError};
 use crate::values::{order, standard_order, weight};
 use crate::{Error, Result, Type, Value};
 
-/// The maximum number of distinct values in a histogram, as in ksqlDB.
-const HISTOGRAM_VALUES_MAX: usize = 1000;
-
 /// Updates `context`'s count of the bytes held by aggregate states. Adds the size of the newly
 /// stored value `taken`, and subtracts that of the discarded value `given_up`.
 fn track_retained_bytes(context: &mut Context, taken: &Value, given_up: Option<&Value>) {
@@ -290,6 +287,8 @@ impl Aggregator for TopK {
 #[derive(Debug)]
 pub(super) struct ValueCounts {
     is_histogram: bool,
+    /// Whether the state is sorted by value. A stored one is in any order, and is read whole anyway.
+    is_sorted: bool,
 }
 
 impl ValueCounts {
@@ -304,34 +303,35 @@ impl ValueCounts {
             ("VALUE", binding.input_type()),
             ("COUNT", Type::BigInt),
         ));
-        Ok(Box::new(ValueCounts { is_histogram }))
+        Ok(Box::new(ValueCounts {
+            is_histogram,
+            is_sorted: is_histogram && !binding.rules.is_running,
+        }))
     }
 
     /// Adds `more`, which may be negative, to the number of occurrences of `input` in the
     /// aggregate's `state`. Returns true if `input` was stored as a new value.
     fn add_count(&self, state: &mut Value, input: &Value, more: i64) -> bool {
         let kept = items_mut(state);
-        let position = kept
-            .iter()
-            .position(|entry| field_or_self(entry, 0) == input);
-        let count = more
-            + position
-                .and_then(|position| field_or_self(&kept[position], 1).as_i64())
-                .unwrap_or(0);
-        let entry = Value::Struct(vec![input.clone(), count.into()]);
+        let position = if self.is_sorted {
+            kept.binary_search_by(|entry| order(field_or_self(entry, 0), input))
+        } else {
+            let mut values = kept.iter().map(|entry| field_or_self(entry, 0));
+            values.position(|value| value == input).ok_or(kept.len())
+        };
+        let before = position.map_or(0, |position| {
+            field_or_self(&kept[position], 1).as_i64().unwrap_or(0)
+        });
 
+        let count = before + more;
+        let entry = Value::Struct(vec![input.clone(), count.into()]);
         match position {
-            Some(position) if count > 0 => kept[position] = entry,
-            Some(position) => {
-                kept.remove(position);
-            }
-            None if count > 0 && (!self.is_histogram || kept.len() < HISTOGRAM_VALUES_MAX) => {
-                kept.push(entry);
-                return true;
-            }
-            None => {}
+            Ok(position) if count > 0 => kept[position] = entry,
+            Ok(position) => _ = kept.remove(position),
+            Err(position) if count > 0 => kept.insert(position, entry),
+            Err(_) => {}
         }
-        false
+        before == 0 && count > 0
     }
 }
 
@@ -369,17 +369,17 @@ impl Aggregator for ValueCounts {
 
     fn result(&self, state: &Value) -> Value {
         match items(state) {
-            all if self.is_histogram => java::hash_map(
-                all.iter()
-                    .map(|entry| {
-                        (
-                            field_or_self(entry, 0).clone(),
-                            field_or_self(entry, 1).clone(),
-                        )
-                    })
-                    .collect(),
-            )
-            .into(),
+            all if self.is_histogram => {
+                let pair = |entry| {
+                    [0, 1]
+                        .map(|index| field_or_self(entry, index).clone())
+                        .into()
+                };
+                let mut pairs: Vec<(Value, Value)> = all.iter().map(pair).collect();
+                // The order of the map must not depend on that of the rows.
+                pairs.sort_by(|(a, _), (b, _)| order(a, b));
+                java::hash_map(pairs).into()
+            }
             [only] => field_or_self(only, 0).clone(),
             _ => Value::Null,
         }

@@ -2,6 +2,7 @@
 
 use bigdecimal::ToPrimitive;
 
+use super::exact::ExactMoments;
 use super::{Aggregator, Binding, items};
 use crate::expression::{Context, EvaluationError, coerce, fail};
 use crate::types::MAX_PRECISION;
@@ -63,6 +64,10 @@ impl Sum {
     /// Creates the implementation of `SUM`. An `INTEGER` sum becomes `BIGINT`, and a `DECIMAL` sum
     /// gains precision.
     pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Aggregator>> {
+        if binding.ty == Type::Double && binding.subtracts_exactly() {
+            return Ok(Box::new(ExactMoments(Statistic::Sum)));
+        }
+
         match &mut binding.ty {
             Type::Integer => binding.ty = Type::BigInt,
             Type::Decimal {
@@ -192,10 +197,10 @@ impl Aggregator for Sum {
     }
 }
 
-/// The statistic that an aggregate computes from running sums: a mean, variance, standard deviation
-/// or correlation.
+/// The statistic that an aggregate computes from running sums of doubles.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Statistic {
+    Sum,
     /// Its state is the count and the sum.
     Mean,
     /// Its state is the count, the sum, and the sum of the squared distances from the mean.
@@ -205,6 +210,24 @@ pub(super) enum Statistic {
     PopulationDeviation,
     /// Its state is the count, and the sums of x, y, x², y² and xy.
     Correlation,
+}
+
+impl Statistic {
+    /// Computes a statistic of one variable from its `count`, its `sum`, and the sum of the
+    /// `squares` of its distances from the mean.
+    pub(super) fn of(self, count: f64, sum: f64, squares: f64) -> Option<f64> {
+        match self {
+            Self::Sum => (count > 0.0).then_some(sum),
+            Self::Mean => (count > 0.0).then(|| sum / count),
+            Self::Variance => (count > 1.0).then(|| squares / (count - 1.0)),
+            Self::Deviation => Self::Variance.of(count, sum, squares).map(f64::sqrt),
+            Self::PopulationVariance => (count > 0.0).then(|| squares / count),
+            Self::PopulationDeviation => Self::PopulationVariance
+                .of(count, sum, squares)
+                .map(f64::sqrt),
+            Self::Correlation => None,
+        }
+    }
 }
 
 /// A mean, variance, deviation or correlation, computed from running sums.
@@ -233,6 +256,9 @@ impl Moments {
         statistic: Statistic,
     ) -> Result<Box<dyn Aggregator>> {
         binding.state_type = Some(Type::array(Type::Double));
+        if binding.subtracts_exactly() {
+            return Ok(Box::new(ExactMoments(statistic)));
+        }
         Ok(Box::new(Moments { statistic }))
     }
 
@@ -314,15 +340,11 @@ impl Aggregator for Moments {
     fn result(&self, state: &Value) -> Value {
         let [count, x, y, xx, yy, xy] = sums(state);
         let result = match self.statistic {
-            Statistic::Mean => (count > 0.0).then(|| x / count),
-            Statistic::Variance => (count > 1.0).then(|| y / (count - 1.0)),
-            Statistic::Deviation => (count > 1.0).then(|| (y / (count - 1.0)).sqrt()),
-            Statistic::PopulationVariance => (count > 0.0).then(|| y / count),
-            Statistic::PopulationDeviation => (count > 0.0).then(|| (y / count).sqrt()),
             Statistic::Correlation => {
                 Some((count * xy - x * y) / ((count * xx - x * x) * (count * yy - y * y)).sqrt())
                     .filter(|correlation| !correlation.is_nan())
             }
+            statistic => statistic.of(count, x, y),
         };
         result.into()
     }
