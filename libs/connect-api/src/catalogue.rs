@@ -245,6 +245,7 @@ impl Catalogue {
                 converter(Role::Value)?,
                 converter(Role::Header)?,
             ],
+            keeps_truncates: false,
         })
     }
 

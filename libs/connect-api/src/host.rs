@@ -29,7 +29,7 @@ pub(crate) use instance::{PipelineInputs, RunningJob};
 #[cfg(feature = "native")]
 pub use threads::ThreadHost;
 
-pub use crate::pipeline::Steps;
+pub use crate::pipeline::{Steps, TABLE_HEADER, TRUNCATE_HEADER, is_broadcast_truncate};
 use crate::{
     Boundary, Error, Properties, SinkOffsets, SourceOffset, TopicPartition, Validation, Written,
 };

@@ -6,6 +6,7 @@ mod source;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod truncates;
 
 pub use failure::place_of_failure;
 pub(crate) use failure::{Failure, Stage};
@@ -13,3 +14,4 @@ pub(crate) use sink::SinkPipeline;
 pub(crate) use source::SourcePipeline;
 pub use steps::Steps;
 pub(crate) use steps::{Step, TransformStep};
+pub use truncates::{TABLE_HEADER, TRUNCATE_HEADER, is_broadcast_truncate};

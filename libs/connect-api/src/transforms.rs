@@ -16,11 +16,12 @@ mod routers;
 mod timestamp_converter;
 mod whole_value;
 
+pub(crate) use debezium::drops_deletes;
 pub(crate) use predicates::plugins as predicates;
 
 use crate::{Config, ConfigDef, Record, Result, SchemaAndValue, Transform, TransformPlugin};
 
-/// The internal setting with which a sink makes `ExtractNewRecordState` keep TRUNCATE events.
+/// The internal setting that makes `ExtractNewRecordState` keep Debezium's own TRUNCATE events.
 pub(crate) const KEEP_TRUNCATES: &str = "ottla.keep.truncates";
 const PACKAGE: &str = "org.apache.kafka.connect.transforms";
 

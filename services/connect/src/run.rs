@@ -3,6 +3,7 @@
 //! A run ends when it is told to stop or when it fails. It first saves what it can, for at most
 //! `task.shutdown.graceful.timeout.ms`.
 
+mod broadcast;
 mod connector;
 mod counters;
 mod exactly_once;

@@ -8,7 +8,7 @@ use ottla_connect_api::{Error, ErrorKind, Properties, Result};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
+use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, MetadataRequest};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::clients::broker_error;
@@ -249,17 +249,7 @@ impl TopicCreation {
     /// Checks that the topic has `cleanup.policy=compact`, since deleting old records would lose
     /// connectors and offsets. Returns `None` while waiting for the broker's response.
     fn check_policy(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<Option<Step>> {
-        let request = || {
-            let resource = DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: self.topic.name.clone(),
-                configuration_keys: Some(vec!["cleanup.policy".into()]),
-            };
-            DescribeConfigsRequest {
-                resources: vec![resource],
-                ..Default::default()
-            }
-        };
+        let request = || cleanup_policy_request(&self.topic.name);
 
         // Without permission to describe the topic, assume that it is compacted, as Java does.
         let Ok(response) = admin.call(io, (&mut self.call, &Destination::Any), (1, 4), request)
@@ -270,11 +260,7 @@ impl TopicCreation {
             return Ok(None);
         };
 
-        let configs = response.results.iter().flat_map(|result| &result.configs);
-        match configs
-            .filter(|config| config.name == "cleanup.policy")
-            .find_map(|config| config.value.as_deref())
-        {
+        match cleanup_policy(&response) {
             None | Some("compact") => Ok(Some(Step::Done)),
             Some(policy) => Err(self.unsuitable_topic_error(
                 "topic",
@@ -396,6 +382,27 @@ impl CreationGroup {
             topic,
         })
     }
+}
+
+/// Builds the request for a topic's `cleanup.policy`.
+pub(crate) fn cleanup_policy_request(topic: &Str) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.clone(),
+        configuration_keys: Some(vec!["cleanup.policy".into()]),
+    };
+    DescribeConfigsRequest {
+        resources: vec![resource],
+        ..Default::default()
+    }
+}
+
+/// Reads the response to a [`cleanup_policy_request`]. Returns `None` if the broker has refused it.
+pub(crate) fn cleanup_policy(response: &DescribeConfigsResponse) -> Option<&str> {
+    let configs = response.results.iter().flat_map(|result| &result.configs);
+    configs
+        .filter(|config| config.name == "cleanup.policy")
+        .find_map(|config| config.value.as_deref())
 }
 
 /// Returns the trimmed, non-empty items of a comma-separated setting.

@@ -21,6 +21,7 @@ mod stream;
 mod structure;
 mod table;
 mod task;
+mod truncates;
 mod types;
 mod values;
 
@@ -105,6 +106,7 @@ impl Connector for PostgresCapture {
         context: &Context,
     ) -> Result<Task> {
         steps.keep_nulls();
+        steps.keep_truncates();
         self.start_task(config, context)
     }
 

@@ -14,7 +14,9 @@ use ottla_formats::time_pattern::Zone;
 
 use self::dialect::Dialect;
 use self::driver::Driver;
-pub(crate) use self::sink::{CopyState, ExistingTable, JdbcSink, edit_any_definition};
+pub(crate) use self::sink::{
+    CopyState, ExistingTable, JdbcSink, ORIGINS_PREFIX, edit_any_definition,
+};
 pub(crate) use self::source::JdbcSource;
 use self::url::{PASSWORD, URL, Url};
 use crate::calendar;

@@ -4,6 +4,7 @@ mod captured;
 mod changes;
 mod key_shape;
 mod keys;
+mod truncates;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub(crate) use self::captured::{CaptureEvent, Kind, SourceColumns};
 use self::changes::Change;
 pub(crate) use self::key_shape::KeyShape;
 use self::keys::{Key, KeyDecoder};
+pub(crate) use self::truncates::{TABLE_HEADER, Truncate};
 use crate::columns::{Columns, Object, VALUE, size_in_columns};
 use crate::error::{Error, Result};
 use crate::settings::{Mode, TableSettings};
@@ -64,8 +66,9 @@ pub(crate) enum RowError {
 /// The change that a record makes to a table that keeps only each key's latest row (`keep=latest`).
 pub(crate) enum Effect {
     Update(Update),
-    /// All rows are deleted.
-    Truncate,
+    /// Debezium's own event, which only one partition has. All rows are deleted.
+    TruncateAll,
+    Truncate(Truncate),
     /// No column has been set yet.
     Captured(CaptureEvent),
 }
@@ -153,7 +156,7 @@ impl Decoder {
         let mut framed = 0;
         let values = records
             .iter()
-            .filter_map(|record| Some((record, record.value.as_deref()?)));
+            .filter_map(|record| Some((record, truncates::value_of(record)?)));
 
         for (record, value) in values.take(SAMPLE_MAX) {
             count += 1;
@@ -252,6 +255,10 @@ impl Decoder {
         record: &ConsumerRecord,
         columns: &mut Columns,
     ) -> Result<Effect, RowError> {
+        if let Some(truncate) = Truncate::of(record) {
+            return Ok(Effect::Truncate(truncate));
+        }
+
         let mut row = self.read(record)?;
         if let Some(Row::Decoded(decoded)) = &mut row
             && let Some(event) = CaptureEvent::take(decoded)
@@ -261,7 +268,7 @@ impl Decoder {
 
         let change = row.as_mut().map(changes::unwrap_event).transpose()?;
         let unchanged = match change {
-            Some(Change::Truncate) => return Ok(Effect::Truncate),
+            Some(Change::Truncate) => return Ok(Effect::TruncateAll),
             Some(Change::Delete) => None,
             Some(Change::Upsert { unchanged }) => Some(unchanged),
             None => record.value.as_ref().map(|_| Vec::new()),
@@ -315,7 +322,7 @@ impl Decoder {
     /// stored as raw bytes. If the table's format was detected rather than configured, values in
     /// other formats may be accepted too.
     fn read<'a>(&self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, RowError> {
-        let (Some(value), Some(mode)) = (record.value.as_deref(), self.mode) else {
+        let (Some(value), Some(mode)) = (truncates::value_of(record), self.mode) else {
             return Ok(None);
         };
         let takes_any =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::failure::{Failure, Stage, describe_format};
+use super::truncates::{self, TRUNCATE_HEADER, is_broadcast_truncate};
 use crate::catalogue::aliases;
 use crate::host::{ConsumedRecord, ProducedRecord};
 use crate::{
@@ -20,6 +21,7 @@ pub struct Steps {
     pub(crate) transforms: Vec<TransformStep>,
     /// The converters, in the order of [`Role::ALL`]. With `None`, the task handles raw bytes.
     pub(crate) converters: [Option<Step<ConverterPlugin>>; 3],
+    pub(crate) keeps_truncates: bool,
 }
 
 impl Steps {
@@ -57,9 +59,9 @@ impl Steps {
         }
     }
 
-    /// Tells the `ExtractNewRecordState` transform to pass `TRUNCATE` change events on to the task,
-    /// instead of dropping them.
+    /// Makes `TRUNCATE` change events pass the transforms that would drop or refuse them.
     pub fn keep_truncates(&mut self) {
+        self.keeps_truncates = true;
         self.set_default(crate::transforms::KEEP_TRUNCATES, "true");
     }
 
@@ -168,6 +170,7 @@ pub(super) struct Chain {
     key: Conversion,
     value: Conversion,
     header: Conversion,
+    keeps_truncates: bool,
 }
 
 /// A transform instance with its optional predicate.
@@ -199,6 +202,7 @@ impl Chain {
             key: Conversion::new(Role::Key, key, context)?,
             value: Conversion::new(Role::Value, value, context)?,
             header: Conversion::new(Role::Header, header, context)?,
+            keeps_truncates: steps.keeps_truncates,
         })
     }
 
@@ -261,12 +265,32 @@ impl Chain {
         consumed: &ConsumedRecord,
     ) -> Result<Option<Record>, Box<Failure>> {
         let topic = &consumed.partition.topic;
-        let key = self
+        let is_truncate = consumed
+            .headers
+            .iter()
+            .any(|(key, _)| key == TRUNCATE_HEADER);
+        let is_unwrapped_truncate =
+            is_truncate && consumed.value.as_ref().is_none_or(Bytes::is_empty);
+        if is_unwrapped_truncate && !self.keeps_truncates {
+            return Ok(None);
+        }
+
+        let key = match self
             .key
-            .decode(topic, consumed.key.as_ref(), &consumed.headers)?;
-        let value = self
-            .value
-            .decode(topic, consumed.value.as_ref(), &consumed.headers)?;
+            .decode(topic, consumed.key.as_ref(), &consumed.headers)
+        {
+            // The worker's key for a compacted topic has not passed a converter.
+            Err(failure) if is_truncate && failure.error.kind == ErrorKind::Record => {
+                SchemaAndValue::NULL
+            }
+            key => key?,
+        };
+        let value = if is_unwrapped_truncate {
+            SchemaAndValue::NULL
+        } else {
+            self.value
+                .decode(topic, consumed.value.as_ref(), &consumed.headers)?
+        };
         let header = |(key, bytes): &(String, Option<Bytes>)| {
             Ok(Header {
                 key: key.clone(),
@@ -307,8 +331,14 @@ impl Chain {
 
     /// Applies the transforms in order. Returns `None` if one drops the record.
     fn transform(&mut self, mut record: Record) -> Result<Option<Record>, Box<Failure>> {
+        let is_truncate = self.keeps_truncates && is_broadcast_truncate(&record);
         for conditional in &mut self.transforms {
-            match conditional.apply(record)? {
+            let changed = if is_truncate {
+                conditional.apply_to_truncate(record)?
+            } else {
+                conditional.apply(record)?
+            };
+            match changed {
                 Some(changed) => record = changed,
                 None => return Ok(None),
             }
@@ -346,17 +376,41 @@ impl ConditionalTransform {
     /// Applies the transform unless its predicate excludes the record. Returns `None` if the
     /// transform drops it.
     fn apply(&mut self, record: Record) -> Result<Option<Record>, Box<Failure>> {
-        if let Some((step, predicate)) = &mut self.predicate
-            && predicate
-                .test(&record)
-                .map_err(|error| step.failure(Stage::Transformation, error))?
-                == self.negate
-        {
+        if self.excludes(&record)? {
             return Ok(Some(record));
         }
         self.transform
             .apply(record)
             .map_err(|error| self.step.failure(Stage::Transformation, error))
+    }
+
+    /// Routes or filters a `TRUNCATE` as the transform does its table's rows. A transform that
+    /// needs a row leaves it unchanged.
+    fn apply_to_truncate(&mut self, record: Record) -> Result<Option<Record>, Box<Failure>> {
+        if self.excludes(&record)? {
+            return Ok(Some(record));
+        }
+
+        let failure = |error| self.step.failure(Stage::Transformation, error);
+        truncates::check_routing(&self.step, &record).map_err(failure)?;
+        if truncates::unwraps(&self.step) {
+            return Ok(truncates::unwrap(&self.step, record));
+        }
+        match self.transform.apply(record.clone()) {
+            Err(error) if error.is_permanent() => Ok(Some(record)),
+            changed => changed.map_err(failure),
+        }
+    }
+
+    /// Tells whether the transform has a predicate that excludes the record.
+    fn excludes(&mut self, record: &Record) -> Result<bool, Box<Failure>> {
+        let Some((step, predicate)) = &mut self.predicate else {
+            return Ok(false);
+        };
+        let holds = predicate
+            .test(record)
+            .map_err(|error| step.failure(Stage::Transformation, error))?;
+        Ok(holds == self.negate)
     }
 }
 

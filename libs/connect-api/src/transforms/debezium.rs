@@ -5,6 +5,7 @@ mod json_payload;
 mod new_record_state;
 mod table_router;
 
+pub(crate) use self::new_record_state::drops_deletes;
 use super::plugin;
 use crate::{ConfigDef, Record, Result, Schema, SchemaAndValue, Transform, TransformPlugin};
 

@@ -292,7 +292,7 @@ impl ExactlyOnceSource {
                 sent.written.fill(None);
             }
             scope.counters.records += sent.written.iter().flatten().count() as u64;
-            scope.send_command(Command::Acknowledged(sent.written));
+            scope.send_command(Command::Acknowledged(sent.take_written()));
         }
 
         if !offsets.is_empty() {

@@ -15,6 +15,7 @@ use ottla_connect_api::{Boundary, Properties, Result, SourceOffset, Written};
 use ottla_protocol::Str;
 
 use super::RunContext;
+use super::broadcast::{Broadcaster, is_broadcast};
 use crate::clients::{ClientRole, setting_error};
 use crate::io::Client;
 use crate::stores::offsets::partition_key;
@@ -23,7 +24,7 @@ use crate::topics::{CreationGroups, TopicCreation};
 /// The size at which a task clears its cache of existing topics.
 const KNOWN_TOPICS_MAX: usize = 10_000;
 /// After this long without progress, the task's status shows why it is stuck.
-const STALL_MS: i64 = 30_000;
+pub(super) const STALL_MS: i64 = 30_000;
 
 /// A source task's producer, with its queued and unacknowledged batches.
 #[derive(Clone)]
@@ -32,6 +33,9 @@ pub(super) struct Outbox {
     pub(super) sent: VecDeque<SentBatch>,
     waiting: VecDeque<SourceBatch>,
     creator: Option<TopicCreator>,
+    /// Created at the first `TRUNCATE`, from the connector's `config`.
+    broadcaster: Option<Broadcaster>,
+    config: Properties,
     last_progress: Instant,
 }
 
@@ -41,6 +45,8 @@ pub(super) struct Outbox {
 pub(super) struct SentBatch {
     first: RecordId,
     pub(super) written: Vec<Option<Written>>,
+    /// The indexes in `written` of the copies for further partitions, which the task does not know.
+    copies: Vec<usize>,
     /// The number of its records that are not yet acknowledged.
     pub(super) outstanding: usize,
     pub(super) bytes: usize,
@@ -100,6 +106,8 @@ impl Outbox {
             sent: VecDeque::new(),
             waiting: VecDeque::new(),
             creator,
+            broadcaster: None,
+            config: config.clone(),
             last_progress: scope.io.monotonic_now(),
         })
     }
@@ -122,6 +130,9 @@ impl Outbox {
         if let Some(creator) = &mut self.creator {
             creator.admin.receive(scope.io);
         }
+        if let Some(broadcaster) = &mut self.broadcaster {
+            broadcaster.admin.receive(scope.io);
+        }
     }
 
     /// Sends the pending requests of a source task's producer and admin client. Sets a warning on
@@ -130,6 +141,9 @@ impl Outbox {
         self.producer.transmit(scope.io);
         if let Some(creator) = &mut self.creator {
             creator.admin.transmit(scope.io);
+        }
+        if let Some(broadcaster) = &mut self.broadcaster {
+            broadcaster.admin.transmit(scope.io);
         }
         if !self.producer.is_idle() && scope.io.is_due(self.last_progress.plus_ms(STALL_MS)) {
             scope.set_warning(
@@ -163,7 +177,7 @@ impl Outbox {
     }
 
     /// Returns the oldest batch of source records that waits to be produced, without removing it.
-    /// Returns `None` if there is none, or while its topics are still being created.
+    /// Returns `None` if there is none, or while its topics are being created or looked up.
     pub(super) fn next(&mut self, scope: &mut RunContext<'_>) -> Result<Option<&SourceBatch>> {
         let Some(batch) = self.waiting.front() else {
             return Ok(None);
@@ -172,17 +186,33 @@ impl Outbox {
             .creator
             .as_mut()
             .map_or(Ok(true), |creator| creator.create(scope, &batch.records))?;
-        Ok(exist.then_some(batch))
+        if !exist {
+            return Ok(None);
+        }
+
+        if self.broadcaster.is_none() && batch.records.iter().any(is_broadcast) {
+            self.broadcaster = Some(Broadcaster::new(scope, &self.config)?);
+        }
+        let are_known = match &mut self.broadcaster {
+            Some(broadcaster) => broadcaster.look_up(scope, &batch.records)?,
+            None => true,
+        };
+        Ok(are_known.then_some(batch))
     }
 
     /// Passes the source task's next queued batch to the producer. Returns the commit or abort that
     /// is to follow the batch, if any.
     pub(super) fn produce(&mut self, scope: &mut RunContext<'_>) -> Option<Boundary> {
         let SourceBatch {
-            records,
+            mut records,
             offsets,
             boundary,
         } = self.waiting.pop_front()?;
+        let copies = match &mut self.broadcaster {
+            Some(broadcaster) => broadcaster.expand(&mut records),
+            None => Vec::new(),
+        };
+
         let mut first = None;
         let bytes_before = self.producer.buffered_bytes();
         for run in records.chunk_by(has_same_topic) {
@@ -197,6 +227,7 @@ impl Outbox {
         self.sent.push_back(SentBatch {
             first,
             written: vec![None; records.len()],
+            copies,
             outstanding: records.len(),
             bytes,
             offsets,
@@ -255,6 +286,15 @@ impl Outbox {
 }
 
 impl SentBatch {
+    /// Returns where each of the task's own records was written.
+    pub(super) fn take_written(&mut self) -> Vec<Option<Written>> {
+        let written = std::mem::take(&mut self.written).into_iter().enumerate();
+        written
+            .filter(|(index, _)| self.copies.binary_search(index).is_err())
+            .map(|(_, place)| place)
+            .collect()
+    }
+
     /// Returns a record's index in this batch, or `None` if it belongs to another.
     fn index_of(&self, id: RecordId) -> Option<usize> {
         usize::try_from(id.0.checked_sub(self.first.0)?)

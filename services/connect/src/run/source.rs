@@ -101,10 +101,10 @@ impl Source {
                 skips
             });
 
-        while let Some(sent) = self.outbox.sent.pop_front_if(|sent| sent.outstanding == 0) {
+        while let Some(mut sent) = self.outbox.sent.pop_front_if(|sent| sent.outstanding == 0) {
             scope.counters.records += sent.written.iter().flatten().count() as u64;
+            scope.send_command(Command::Acknowledged(sent.take_written()));
             self.unsaved.add(sent.offsets);
-            scope.send_command(Command::Acknowledged(sent.written));
         }
         failure.map_or(Ok(()), Err)
     }

@@ -224,7 +224,7 @@ impl StreamContext<'_> {
         self.incremental.held_commit = Some(xid);
         if let Some(root) = self.nearest_captured_table(table.oid)? {
             self.incremental
-                .read_again(root.oid, root.full_name(), self.settings);
+                .read_again(root.oid, root.full_name(), false, self.settings);
         }
 
         let text = format!(
@@ -234,39 +234,6 @@ impl StreamContext<'_> {
         );
         self.settings.context.warn(&format!("TOAST {name}"), text);
         Ok(false)
-    }
-
-    /// Emits the change event for a `TRUNCATE` of `table`. `all` holds the OIDs of every table that
-    /// the statement emptied. A warning replaces the event if `skipped.operations` lists truncates,
-    /// or if a partitioned table was only partly emptied, which no event can express.
-    pub(super) fn truncate(&mut self, table: &Table, all: &[u32]) -> Result<()> {
-        self.incremental.discard();
-        let root = self
-            .nearest_captured_table(table.oid)?
-            .filter(|root| root.oid != table.oid);
-        let leaves = root
-            .map(|root| catalogue::leaf_tables(self.catalogue, root.oid))
-            .transpose()?
-            .unwrap_or_default();
-        let context = &self.settings.context;
-        let name = table.relation.full_name();
-        let cause = if self.events.skips("t") {
-            "skipped.operations has t"
-        } else if leaves.iter().any(|leaf| !all.contains(&leaf.oid)) {
-            "it has emptied only some partitions"
-        } else {
-            if leaves.iter().all(|leaf| leaf.oid <= table.oid) {
-                self.events.truncate(table);
-            }
-            return Ok(());
-        };
-
-        context.count("skipped_truncates", 1);
-        context.warn(
-            &format!("TRUNCATE {name}"),
-            format!("A TRUNCATE of {name} has no event, since {cause}. Copies keep its rows."),
-        );
-        Ok(())
     }
 
     /// Returns the table with this OID if it is captured, or else the nearest captured table of

@@ -35,8 +35,8 @@ const REPLACED: [[(&str, &str); 2]; 2] = [
         ("field.name.adjustment.mode", "avro"),
     ],
     [
-        ("truncate.handling.mode", "include"),
-        ("skipped.operations", "none"),
+        ("truncate.handling.mode", "skip"),
+        ("skipped.operations", "t"),
     ],
 ];
 const ONLY: &[(&str, &str)] = &[
@@ -295,7 +295,7 @@ fn filter_keys() -> [ConfigKey; 10] {
             "skipped.operations",
             "The operations that give no event: c, u, d, t (truncate), or none.",
         )
-        .default("t")
+        .default("none")
         .one_of(&["c", "u", "d", "t", "none"])
         .low(),
         flag(

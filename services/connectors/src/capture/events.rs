@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_connect_api::host::{TABLE_HEADER, TRUNCATE_HEADER};
 use ottla_connect_api::{Error, Header, Record, Result};
 use ottla_formats::{Schema, SchemaAndValue, Value, java};
 
@@ -242,10 +243,10 @@ impl Events {
     pub(super) fn truncate(&mut self, table: &Table) {
         self.emit_change(
             table,
-            SchemaAndValue::NULL,
+            table.truncate_key(),
             [Value::Null, Value::Null],
             "t",
-            None,
+            Some(table_header(TRUNCATE_HEADER, table)),
         );
     }
 
@@ -309,6 +310,10 @@ impl Events {
             .into_iter()
             .chain(self.headers.iter().cloned())
             .collect();
+        // A copy has to know which rows a TRUNCATE removes, whatever transforms have done to them.
+        if !self.skips("t") {
+            record.headers.push(table_header(TABLE_HEADER, table));
+        }
         self.records.push(record);
     }
 
@@ -480,6 +485,14 @@ impl Events {
             origin.into(),
             origin_lsn.into(),
         ])
+    }
+}
+
+/// Builds a header whose value names `table`.
+fn table_header(key: &str, table: &Table) -> Header {
+    Header {
+        key: key.to_owned(),
+        data: SchemaAndValue::new(Schema::string(), Arc::clone(&table.id)),
     }
 }
 

@@ -57,6 +57,9 @@ struct Scan {
     surrogate_key: String,
     /// The key of the last row that was read, by column.
     after: Vec<(String, String)>,
+    /// It follows a `TRUNCATE` of some partitions, and is no cause for a warning.
+    #[serde(default)]
+    is_routine: bool,
 }
 
 /// The rows that one query of an incremental snapshot has read. They are held back until the
@@ -170,6 +173,7 @@ impl IncrementalSnapshots {
                     filter,
                     surrogate_key: data.surrogate_key.clone(),
                     after: Vec::new(),
+                    is_routine: false,
                 };
                 if !self.progress.scans.contains(&scan) {
                     self.progress.scans.push_back(scan);
@@ -181,13 +185,20 @@ impl IncrementalSnapshots {
 
     /// Queues an incremental snapshot of a whole table, unless one that starts at its first row is
     /// already queued.
-    pub(super) fn read_again(&mut self, oid: u32, table: String, settings: &Settings) {
+    pub(super) fn read_again(
+        &mut self,
+        oid: u32,
+        table: String,
+        is_routine: bool,
+        settings: &Settings,
+    ) {
         let scan = Scan {
             oid,
             table,
             filter: String::new(),
             surrogate_key: String::new(),
             after: Vec::new(),
+            is_routine,
         };
 
         match self
@@ -205,8 +216,8 @@ impl IncrementalSnapshots {
 
     /// Sets or clears the warning that lists the tables whose incremental snapshot is incomplete.
     pub(super) fn update_warning(&self, settings: &Settings) {
-        let tables =
-            Vec::from_iter(self.progress.scans.iter().map(|scan| scan.table.as_str())).join(", ");
+        let scans = self.progress.scans.iter().filter(|scan| !scan.is_routine);
+        let tables = Vec::from_iter(scans.map(|scan| scan.table.as_str())).join(", ");
         settings.context.warn(
             SUBJECT,
             (!tables.is_empty())

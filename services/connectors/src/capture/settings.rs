@@ -130,6 +130,7 @@ impl Settings {
     pub(super) fn captures(&self, schema: &str, table: &str) -> bool {
         // PostGIS has this table in every database.
         table != "spatial_ref_sys"
+            && !table.starts_with(crate::jdbc::ORIGINS_PREFIX)
             && self.schemas.accepts(schema)
             && self.tables.accepts(&format!("{schema}.{table}"))
     }

@@ -15,6 +15,7 @@ use super::settings::Settings;
 use super::signals::Signal;
 use super::slot;
 use super::table::Table;
+use super::truncates::Roots;
 use crate::postgres::{Connection, unexpected_response};
 
 /// The first release whose `pgoutput` sends logical messages.
@@ -28,6 +29,7 @@ pub(super) struct Stream {
     connection: Connection,
     /// The described tables by OID; `None` for a table that is not captured.
     tables: HashMap<u32, Option<Table>>,
+    roots: Roots,
     signal_table: Option<u32>,
     /// The transaction that is arriving, and its last event.
     transaction: Option<(u32, Event)>,
@@ -65,6 +67,7 @@ impl Stream {
         Ok(Self {
             connection,
             tables: HashMap::new(),
+            roots: Roots::new(),
             signal_table: None,
             transaction: None,
             last_commit: if position.stage != Stage::AfterSnapshot {
@@ -284,11 +287,7 @@ impl Stream {
                     reading.events.delete(table, &old)
                 })
             }
-            Message::Truncate { relations } => relations.iter().try_for_each(|relation| {
-                self.handle_change(lsn, "TRUNCATE", *relation, reading, |table, reading| {
-                    reading.truncate(table, &relations)
-                })
-            }),
+            Message::Truncate { relations } => self.handle_truncate(lsn, &relations, reading),
             Message::Logical {
                 is_transactional,
                 prefix,
@@ -402,14 +401,16 @@ impl Stream {
             self.signal_table = Some(oid);
         }
         self.tables.insert(oid, None);
+        self.roots.remove(&oid);
 
         if !settings.captures(&relation.schema, &relation.name) {
             // The changes of a partition are those of the captured table that it belongs to.
             let Some(root) = reading.nearest_captured_table(oid)? else {
                 return Ok(());
             };
-            relation.schema = root.schema;
-            relation.name = root.name;
+            relation.schema.clone_from(&root.schema);
+            relation.name.clone_from(&root.name);
+            self.roots.insert(oid, root);
         }
 
         reading.migrations.schedule.expedite();
@@ -431,6 +432,24 @@ impl Stream {
             && table.is_outdated_by(tuple)
         {
             *table = reading.build_table(oid, table.relation.clone(), tuple)?;
+        }
+        Ok(())
+    }
+
+    /// Handles a `TRUNCATE` of the tables with these OIDs, each as a change of its own.
+    fn handle_truncate(
+        &mut self,
+        lsn: u64,
+        relations: &[u32],
+        reading: &mut StreamContext<'_>,
+    ) -> Result<()> {
+        for relation in relations {
+            self.begin_event(lsn, reading);
+            let length = reading.events.records.len();
+            if let Some(table) = self.tables.get(relation).ok_or_else(unexpected_response)? {
+                reading.truncate(table, relations, &self.roots)?;
+            }
+            self.finish_event("TRUNCATE", length, reading)?;
         }
         Ok(())
     }

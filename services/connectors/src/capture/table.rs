@@ -10,7 +10,7 @@ use super::catalogue::{self, ColumnType, CurrentColumn};
 use super::pgoutput::{Datum, Relation};
 use super::settings::{ColumnRedaction, Settings};
 use super::values::{Conversion, Placeholder};
-use super::{NO_BACKFILL, events, types};
+use super::{NO_BACKFILL, events, truncates, types};
 use crate::database::Cause;
 use crate::postgres::{Connection, KeyOperators, Row, text};
 
@@ -27,6 +27,8 @@ pub(super) struct Table {
     pub(super) topic: Arc<str>,
     /// The schema and the table, for the field `source`.
     pub(super) names: [Value; 2],
+    /// `PREFIX.SCHEMA.TABLE`, which unlike the topic's name is that of no other table.
+    pub(super) id: Arc<str>,
     pub(super) envelope: Schema,
     key_schema: Option<Schema>,
     key: Vec<Column>,
@@ -173,6 +175,7 @@ impl Table {
                 relation.schema.as_str().into(),
                 relation.name.as_str().into(),
             ],
+            id: format!("{}.{full_name}", settings.config.string("topic.prefix")).into(),
             envelope: events::envelope_schema(value_schema).with_name(name("Envelope")),
             key_schema: (!key.is_empty()).then(|| structure(&key).with_name(name("Key"))),
             topic: topic.into(),
@@ -330,6 +333,16 @@ impl Table {
                 self.row(&self.key, tuple)?,
             )),
             None => Ok(SchemaAndValue::NULL),
+        }
+    }
+
+    /// Returns the key of the table's `TRUNCATE` events, which is null if its rows have none.
+    pub(super) fn truncate_key(&self) -> SchemaAndValue {
+        match &self.key_schema {
+            Some(schema) => {
+                SchemaAndValue::new(schema.clone(), truncates::event_key(schema, &self.id))
+            }
+            None => SchemaAndValue::NULL,
         }
     }
 

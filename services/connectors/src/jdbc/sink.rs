@@ -4,6 +4,7 @@ mod altering;
 mod cells;
 mod exact;
 mod layout;
+mod origins;
 mod structs;
 mod tables;
 mod truncates;
@@ -24,7 +25,9 @@ pub(crate) use self::altering::edit_any_definition;
 use self::exact::ExactWriter;
 pub(crate) use self::exact::{CopyState, ExistingTable};
 use self::layout::{Layout, Operation, Settings};
+pub(crate) use self::origins::PREFIX as ORIGINS_PREFIX;
 use self::tables::Tables;
+use self::truncates::Truncate;
 use self::widening::Alteration;
 use super::driver::{Cell, Driver, TypeCategory};
 use super::mysql::{FIX_ZONE, RESTORE_ZONE};
@@ -70,7 +73,7 @@ impl Connector for JdbcSink {
             ),
             ConfigKey::boolean(truncates::ENABLED)
                 .optional()
-                .doc("Whether Debezium's TRUNCATE empties the table. If unset, a sink that deletes stops."),
+                .doc("Whether a captured TRUNCATE removes its table's rows. It follows delete.enabled by default."),
             ConfigKey::string("unavailable.value.placeholder")
                 .default("__debezium_unavailable_value")
                 .low()
@@ -201,6 +204,33 @@ struct Row<'a> {
     record: &'a SinkRecord,
     layout: Rc<Layout>,
     cells: Vec<Cell<'a>>,
+    /// The same change in the table of origins.
+    origin: Option<Box<Row<'a>>>,
+}
+
+impl<'a> Row<'a> {
+    /// Converts a record. Appends to `rounded` the name of each column that would round its value.
+    fn new(
+        record: &'a SinkRecord,
+        layout: Rc<Layout>,
+        database: &Database,
+        rounded: &mut Vec<String>,
+    ) -> Result<Self> {
+        let cells = layout.cells(record, database, rounded)?;
+        let origin =
+            match &layout.origins {
+                Some(origins) if layout.operation != Operation::Truncate => Some(Box::new(
+                    Self::new(record, Rc::clone(origins), database, rounded)?,
+                )),
+                _ => None,
+            };
+        Ok(Self {
+            record,
+            layout,
+            cells,
+            origin,
+        })
+    }
 }
 
 /// The problems met in writing a batch: refused records, rounded values, and updates that changed
@@ -233,6 +263,8 @@ impl SinkTask for Writer {
     fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.topics
             .extend(partitions.iter().map(|partition| partition.topic.clone()));
+        // Their last owner may have created a table of origins.
+        self.tables.clear_layouts();
         Ok(())
     }
 
@@ -489,28 +521,32 @@ impl Writer {
         };
 
         for record in records {
-            if truncates::is_truncate(record) {
-                truncates::check(record, &self.topics, &self.config, &self.context)?;
+            let is_truncate = truncates::is_truncate(record);
+            if is_truncate && !truncates::are_wanted(&self.config) {
+                continue;
             }
 
-            let row = self.tables.layout(driver, record).and_then(|layout| {
-                let row = |layout: Rc<Layout>| {
-                    Ok(Row {
-                        record,
-                        cells: layout.cells(
-                            record,
-                            self.tables.database(),
-                            &mut refusals.rounded,
-                        )?,
-                        layout,
-                    })
-                };
+            let layout = if is_truncate {
+                self.tables.truncate_layout(driver, record)
+            } else {
+                self.tables.layout(driver, record)
+            };
+            let row = layout.and_then(|layout| {
+                let database = self.tables.database();
+                let row = |layout| Row::new(record, layout, database, &mut refusals.rounded);
                 layout.map(row).transpose()
             });
 
             match row {
-                Ok(Some(row)) => rows.push(row),
-                Ok(None) => refusals.missed += u64::from(!record.value.value.is_null()),
+                Ok(Some(row)) => {
+                    if is_truncate {
+                        Truncate::new(record, &row.layout).check_order(&self.context)?;
+                    }
+                    rows.push(row);
+                }
+                Ok(None) => {
+                    refusals.missed += u64::from(!is_truncate && !record.value.value.is_null());
+                }
                 Err(error) if error.kind == ErrorKind::Record => {
                     refusals.records.push((record, error));
                 }
@@ -524,9 +560,26 @@ impl Writer {
         Ok((rows, refusals))
     }
 
-    /// Writes the rows in order, several in one statement where possible. A statement's row count
+    /// Writes the rows in order, with their origins.
+    fn send(&self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
+        for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
+            if rows[0].layout.operation == Operation::Truncate {
+                for Row { record, layout, .. } in rows {
+                    Truncate::new(record, layout).apply(driver, &self.topics, &self.config)?;
+                }
+                continue;
+            }
+
+            let origins = rows.iter().filter_map(|row| row.origin.as_deref());
+            self.send_alike(driver, &Vec::from_iter(rows))?;
+            self.send_alike(driver, &Vec::from_iter(origins))?;
+        }
+        Ok(())
+    }
+
+    /// Writes rows of one layout, several in one statement where possible. A statement's row count
     /// is a power of two, so that few distinct statements are prepared.
-    fn send(&self, driver: &mut dyn Driver, mut rows: &[Row<'_>]) -> database::Result<()> {
+    fn send_alike(&self, driver: &mut dyn Driver, mut rows: &[&Row<'_>]) -> database::Result<()> {
         while let Some(first) = rows.first() {
             let statement;
             (statement, rows) = rows.split_at(1 << self.statement_row_count(first, rows).ilog2());
@@ -541,7 +594,7 @@ impl Writer {
 
     /// Returns how many leading `rows`, at least one, fit into one SQL statement for the table,
     /// operation and columns of `first`.
-    fn statement_row_count(&self, first: &Row<'_>, rows: &[Row<'_>]) -> usize {
+    fn statement_row_count(&self, first: &Row<'_>, rows: &[&Row<'_>]) -> usize {
         let layout = &first.layout;
         let count_max = if layout.takes_many_rows() {
             let parameters = layout.parameters(&first.cells).count();
@@ -556,10 +609,9 @@ impl Writer {
             layout.operation == Operation::Upsert && layout.dialect == Dialect::Postgres;
         let mut bytes = 0;
         let mut keys = HashSet::new();
-        let fits = |row: &&Row<'_>| {
+        let fits = |row: &&&Row<'_>| {
             bytes += row.cells.iter().map(Cell::bytes).sum::<usize>();
-            Rc::ptr_eq(&row.layout, layout)
-                && bytes <= STATEMENT_BYTES_MAX
+            bytes <= STATEMENT_BYTES_MAX
                 && (!needs_distinct_keys || keys.insert(layout.key_hash(&row.cells)))
         };
         rows.iter().take(count_max).take_while(fits).count().max(1)

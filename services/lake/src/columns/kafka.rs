@@ -109,6 +109,24 @@ pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> us
     bytes
 }
 
+/// Returns the id of the topic that a row came from, and the last value of its header `name`.
+pub(crate) fn topic_id_and_header<'a>(
+    batch: &'a RecordBatch,
+    row: usize,
+    name: &str,
+) -> Option<(&'a str, Option<&'a [u8]>)> {
+    let kafka = batch.column_by_name(KAFKA)?.as_struct_opt()?;
+    let topic_ids = kafka.column_by_name("topic_id")?.as_string_opt::<i32>()?;
+    let lists = kafka.column_by_name("headers")?.as_list_opt::<i32>()?;
+    let headers = lists.values().as_struct_opt()?;
+    let keys = headers.column_by_name("key")?.as_string_opt::<i32>()?;
+    let values = headers.column_by_name("value")?.as_binary_opt::<i64>()?;
+
+    let ends = lists.value_offsets();
+    let found = (ends[row] as usize..ends[row + 1] as usize).rfind(|at| keys.value(*at) == name);
+    Some((topic_ids.value(row), found.map(|at| values.value(at))))
+}
+
 /// Returns the columns with each row's Kafka partition and record timestamp.
 pub(crate) fn partitions_and_timestamps(
     batch: &RecordBatch,

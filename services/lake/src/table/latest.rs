@@ -6,6 +6,7 @@ mod index;
 mod repeated;
 mod rest;
 mod rows;
+mod truncate;
 mod unchanged;
 
 use std::collections::HashMap;

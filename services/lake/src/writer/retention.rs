@@ -27,6 +27,7 @@ pub(crate) enum DivergenceRisk {
     RejectedEvent,
     Keys,
     Deletions,
+    Truncate,
 }
 
 impl Retention {
@@ -66,13 +67,14 @@ impl Retention {
 }
 
 impl DivergenceRisk {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Records,
         Self::Tombstones,
         Self::FailedCopy,
         Self::RejectedEvent,
         Self::Keys,
         Self::Deletions,
+        Self::Truncate,
     ];
 
     /// Returns the keyword, such as `tombstones`, that an Iceberg table's properties use for this
@@ -85,6 +87,7 @@ impl DivergenceRisk {
             Self::RejectedEvent => "event",
             Self::Keys => "keys",
             Self::Deletions => "deletions",
+            Self::Truncate => "truncate",
         }
     }
 
@@ -102,6 +105,10 @@ impl DivergenceRisk {
             Self::Deletions => {
                 "a file of deleted keys (metadata/*.keys) is lost, so an older record may bring a \
                  deleted row back: `remove --purge` and `add` build the table again"
+            }
+            Self::Truncate => {
+                "a TRUNCATE could not tell its rows from others, so they stay: \
+                 copy the source to a new topic and table"
             }
             Self::Keys => {
                 "the key has other fields or types than before, so the rows of earlier keys stay: \

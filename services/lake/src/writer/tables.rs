@@ -13,7 +13,7 @@ use super::progress::{Progress, RejectedOffsets};
 use super::retention::{DivergenceRisk, Retention};
 use crate::catalog::TableName;
 use crate::columns::{Columns, REST, TIMESTAMP, VALUE, first_schema, type_text};
-use crate::decoder::{Decoder, Effect, KeyShape, RowError, SourceColumns};
+use crate::decoder::{Decoder, Effect, KeyShape, RowError, SourceColumns, Truncate};
 use crate::error::{Error, Result};
 use crate::settings::{Mode, TableSettings};
 use crate::state::{ColumnText, LastError, Status, shortened};
@@ -57,6 +57,8 @@ pub(crate) struct TopicTables {
     pub(super) source_columns: SourceColumns,
     /// A migration that has to be applied before the next record.
     pub(super) migration: Option<Migration>,
+    /// A `TRUNCATE` that has to be applied before the next record.
+    truncate: Option<Truncate>,
     retention: Retention,
     /// All records that were written before this time have been read.
     caught_up_ms: i64,
@@ -166,6 +168,7 @@ impl TopicTables {
             is_replacing: false,
             source_columns: source_columns.transpose()?.unwrap_or_default(),
             migration: None,
+            truncate: None,
             seen_caught_up_ms: 0,
             retention: Retention::default(),
             caught_up_ms: caught_up_ms.unwrap_or_else(now_ms),
@@ -295,6 +298,9 @@ impl TopicTables {
             if let Some(migration) = self.migration.take() {
                 Box::pin(self.migrate(migration)).await?;
             }
+            if let Some(truncate) = self.truncate.take() {
+                Box::pin(self.apply_truncate(truncate)).await?;
+            }
 
             for pending in [&mut self.records, &mut self.errors] {
                 if pending.is_full() {
@@ -306,8 +312,8 @@ impl TopicTables {
     }
 
     /// Decodes records into rows for the topic's table, diverting bad records to its error table.
-    /// Stops at a migration, or once either table's pending batch is full. Returns how many records
-    /// were consumed.
+    /// Stops at a migration or a `TRUNCATE`, or once either table's pending batch is full. Returns
+    /// how many records were consumed.
     fn decode_records(&mut self, records: &[ConsumerRecord]) -> Result<usize> {
         self.decoder.detect_format(records)?;
         for (index, record) in records.iter().enumerate() {
@@ -328,7 +334,8 @@ impl TopicTables {
             }
 
             self.progress.offsets[record.partition as usize] = record.offset + 1;
-            if self.records.is_full() || self.errors.is_full() || self.migration.is_some() {
+            let is_interrupted = self.migration.is_some() || self.truncate.is_some();
+            if self.records.is_full() || self.errors.is_full() || is_interrupted {
                 return Ok(index + 1);
             }
         }
@@ -353,13 +360,17 @@ impl TopicTables {
                     }
                     has_row
                 }
-                Effect::Truncate if self.progress.offsets.len() == 1 => {
-                    latest.truncate();
-                    self.progress.doubt = None;
-                    self.decoder.key_shape = KeyShape::default();
+                Effect::Truncate(truncate) => {
+                    self.truncate = Some(truncate);
                     false
                 }
-                Effect::Truncate => {
+                Effect::TruncateAll if self.progress.offsets.len() == 1 => {
+                    latest.truncate();
+                    self.forget_doubts();
+                    false
+                }
+                Effect::TruncateAll => {
+                    self.progress.doubt.get_or_insert(DivergenceRisk::Truncate);
                     return Err(RowError::Bad(
                         "a TRUNCATE has no order among several partitions, so the rows stay".into(),
                     ));
@@ -375,6 +386,37 @@ impl TopicTables {
                     .end_row(&self.progress.topic_id, record),
         );
         Ok(())
+    }
+
+    /// Deletes the rows that a `TRUNCATE` stands for, including those not yet committed.
+    async fn apply_truncate(&mut self, truncate: Truncate) -> Result {
+        self.progress.incomplete_rows += self.records.flush().await?;
+        let PendingTable {
+            table,
+            files,
+            latest: Some(latest),
+            ..
+        } = &mut self.records
+        else {
+            return Ok(());
+        };
+
+        let topic_id = &self.progress.topic_id;
+        if !latest
+            .delete_truncated(table, files, &truncate, topic_id)
+            .await?
+        {
+            self.progress.doubt.get_or_insert(DivergenceRisk::Truncate);
+        } else if self.progress.offsets.len() == 1 && latest.is_empty() {
+            self.forget_doubts();
+        }
+        Ok(())
+    }
+
+    /// Notes that the table is as empty as its source, whatever it has missed before.
+    fn forget_doubts(&mut self) {
+        self.progress.doubt = None;
+        self.decoder.key_shape = KeyShape::default();
     }
 
     /// Adds a bad record to the topic's error table, or fails if `errors=stop` is set. Skips a

@@ -311,7 +311,7 @@ impl Transform for EventRouter {
                     Error::record("A row of the outbox table was updated.").with_key(ON_UPDATE)
                 );
             }
-            Some("u" | "d") => return Ok(None),
+            Some("u" | "d" | "t") => return Ok(None),
             _ => {}
         }
 

@@ -12,8 +12,8 @@ use crate::transforms::fields::{
 };
 use crate::transforms::replace_field::Selection;
 use crate::{
-    Config, ConfigDef, ConfigKey, Error, Header, Record, Result, Schema, SchemaAndValue, Transform,
-    Value,
+    Config, ConfigDef, ConfigKey, Error, Header, Properties, Record, Result, Schema,
+    SchemaAndValue, Transform, Value,
 };
 
 const PURPOSE: &str = "source field insertion";
@@ -115,6 +115,13 @@ fn delete_handling(config: &Config) -> Result<(DeleteHandling, bool)> {
         _ => DeleteHandling::Rewrite,
     };
     Ok((mode, keeps_tombstones))
+}
+
+/// Tells whether `ExtractNewRecordState` with these settings leaves no trace of a delete.
+pub(crate) fn drops_deletes(settings: &Properties) -> bool {
+    let config = definition().parse(settings);
+    let handling = config.and_then(|config| delete_handling(&config));
+    matches!(handling, Ok((DeleteHandling::Drop, false)))
 }
 
 /// Debezium's transform that replaces a change event's envelope with the changed row itself.

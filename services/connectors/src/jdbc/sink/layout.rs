@@ -9,6 +9,7 @@ use ottla_connect_api::{Config, Error, Result, SinkRecord};
 use ottla_formats::{Schema, Type, Value};
 
 use super::cells;
+use super::origins::{self, Origins};
 use super::structs::INFERRED;
 use crate::capture::Placeholder;
 use crate::jdbc::dialect::{Dialect, TableId};
@@ -29,6 +30,7 @@ pub(super) struct Settings {
     pub(super) evolves: bool,
     operation: Operation,
     deletes: bool,
+    truncates: bool,
     key_mode: KeyMode,
     key_fields: Vec<String>,
     pub(super) value_fields: Vec<String>,
@@ -78,6 +80,10 @@ enum Source {
     Key,
     KeyField(usize),
     ValueField(usize),
+    /// This and the next two are the columns of the table of origins.
+    CapturedTable,
+    OriginalTopic,
+    OriginalPartition,
 }
 
 impl Settings {
@@ -125,6 +131,7 @@ impl Settings {
             evolves: config.boolean("auto.evolve"),
             operation,
             deletes,
+            truncates: super::truncates::are_wanted(config),
             key_mode,
             key_fields,
             value_fields: config.list("fields.whitelist").to_vec(),
@@ -137,11 +144,10 @@ impl Settings {
         })
     }
 
-    /// Chooses the SQL operation for a record: that of `insert.mode`, a truncate for Debezium's
-    /// truncate event, or a delete for a null value. A delete fails unless `delete.enabled` is set.
+    /// Chooses the SQL operation for a record: that of `insert.mode`, or a delete for a null value.
+    /// A delete fails unless `delete.enabled` is set.
     pub(super) fn operation(&self, record: &SinkRecord) -> Result<Operation> {
         match (record.value.value.is_null(), self.deletes) {
-            (false, _) if super::truncates::is_truncate(record) => Ok(Operation::Truncate),
             (false, _) => Ok(self.operation),
             (true, true) => Ok(Operation::Delete),
             (true, false) => Err(record_error(
@@ -149,6 +155,20 @@ impl Settings {
                 "The record has no value, and deletes are not enabled.",
             )),
         }
+    }
+
+    /// Tells whether the record's origin is noted, so that a `TRUNCATE` can find its row.
+    pub(super) fn notes_origin(&self, record: &SinkRecord) -> bool {
+        self.truncates && origins::source_table(record).is_some()
+    }
+
+    /// Returns the names of the key's columns, as far as a `TRUNCATE` event shows them.
+    pub(super) fn key_names(&self, truncate: &SinkRecord) -> Vec<String> {
+        if self.key_mode == KeyMode::RecordValue {
+            return self.key_fields.clone();
+        }
+        let columns = self.key_columns(truncate).unwrap_or_default();
+        columns.into_iter().map(|column| column.name).collect()
     }
 
     /// Tells whether records are written with `insert.mode=upsert`.
@@ -192,10 +212,6 @@ impl Settings {
         operation: Operation,
         unchanged: &[usize],
     ) -> Result<Vec<Column>> {
-        if operation == Operation::Truncate {
-            return Ok(Vec::new());
-        }
-
         let mut columns = self.key_columns(record)?;
         if operation != Operation::Delete {
             let is_wanted = |column: &Column| {
@@ -436,12 +452,36 @@ impl Column {
 
     /// Returns the SQL condition that the column equals the parameter `number`.
     fn equals(&self, dialect: Dialect, number: usize) -> String {
+        self.comparison(
+            dialect,
+            &dialect.quote(&self.name),
+            &self.operand(dialect, number),
+        )
+    }
+
+    /// Returns the SQL condition that the column is equal in two tables.
+    pub(super) fn joins(&self, dialect: Dialect, left: &str, right: &str) -> String {
         let name = dialect.quote(&self.name);
-        let place = self.operand(dialect, number);
+        self.comparison(
+            dialect,
+            &format!("{left}.{name}"),
+            &format!("{right}.{name}"),
+        )
+    }
+
+    fn comparison(&self, dialect: Dialect, left: &str, right: &str) -> String {
         match &self.extension {
             // No overload fits better than the operator for exactly these types.
-            Some([schema, kind]) => format!("{name}::{kind} OPERATOR({schema}.=) {place}::{kind}"),
-            None => format!("{name} {} {place}", dialect.operator("=")),
+            Some([schema, kind]) => format!("{left}::{kind} OPERATOR({schema}.=) {right}::{kind}"),
+            None => format!("{left} {} {right}", dialect.operator("=")),
+        }
+    }
+
+    /// Creates a column of the key that gets no value, but only joins two tables.
+    pub(super) fn joining(target: &TableColumn) -> Self {
+        Self {
+            is_key: true,
+            ..Self::new(&target.name, Schema::string(), Source::Key)
         }
     }
 
@@ -468,6 +508,8 @@ pub(super) struct Layout {
     pub(super) columns: Vec<Column>,
     /// The table's columns when this was made.
     pub(super) existing: Vec<TableColumn>,
+    /// The layout of the same change in the table of origins, if the sink keeps one.
+    pub(super) origins: Option<Rc<Layout>>,
     pub(super) is_captured: bool,
     replaces_nulls: bool,
     /// A table that follows its records is to be a copy of them.
@@ -498,11 +540,42 @@ impl Layout {
             operation,
             columns,
             existing,
+            origins: None,
             is_captured,
             refuses_rounding: settings.creates || settings.evolves,
             replaces_nulls: settings.replaces_nulls.unwrap_or(!is_captured),
             statements: RefCell::default(),
         }
+    }
+
+    /// Lets the layout keep `origins`, which have the columns `key`, in step with its table.
+    pub(super) fn set_origins(&mut self, origins: Origins, key: Vec<Column>) {
+        let (operation, mut columns) = match self.operation {
+            Operation::Delete | Operation::Truncate => (self.operation, Vec::new()),
+            Operation::Insert | Operation::Upsert | Operation::Update => {
+                let columns = vec![
+                    Column::new(origins::TABLE, Schema::string(), Source::CapturedTable),
+                    Column::new(origins::TOPIC, Schema::string(), Source::OriginalTopic),
+                    Column::new(
+                        origins::PARTITION,
+                        Schema::int32(),
+                        Source::OriginalPartition,
+                    ),
+                ];
+                (Operation::Upsert, columns)
+            }
+        };
+        columns.extend(key);
+
+        self.origins = Some(Rc::new(Self {
+            table: origins.table,
+            operation,
+            columns,
+            existing: origins.columns,
+            origins: None,
+            statements: RefCell::default(),
+            ..*self
+        }));
     }
 
     /// Converts a record to a value for each column. Appends to `rounded` the name of each column
@@ -573,6 +646,18 @@ impl Layout {
                 return Ok((&Value::Null, Cell::Integer(partition.into())));
             }
             Source::Offset => return Ok((&Value::Null, Cell::Integer(record.original_offset))),
+            Source::CapturedTable => {
+                let table = origins::source_table(record);
+                return Ok((&Value::Null, table.map_or(Cell::Null, Cell::Text)));
+            }
+            Source::OriginalTopic => {
+                let topic = &*record.original_partition.topic;
+                return Ok((&Value::Null, Cell::Text(topic.into())));
+            }
+            Source::OriginalPartition => {
+                let partition = record.original_partition.partition;
+                return Ok((&Value::Null, Cell::Integer(partition.into())));
+            }
             Source::Key if record.key.value.is_null() => return Err(missing_key_error()),
             Source::Key => &record.key.value,
             Source::KeyField(index) => field(&record.key.value, index)?,
@@ -705,7 +790,7 @@ impl Layout {
                     has_key(0)
                 )
             }
-            Operation::Truncate => format!("DELETE FROM {table}"),
+            Operation::Truncate => unreachable!("a TRUNCATE builds its own statements"),
             // PostgreSQL would look for the `=` of an `IN` in the search path.
             Operation::Delete if rows == 1 || dialect == Dialect::Postgres => {
                 format!(

@@ -8,9 +8,10 @@ use ottla_connect_api::{Context, Error, ErrorKind, Result, SinkRecord};
 use ottla_formats::{Schema, Value, java};
 
 use super::layout::{Column, Layout, Operation, Settings, is_captured};
+use super::origins::Origins;
 use super::structs::{INFERRED, JSON_NULL};
 use super::widening::{self, Alteration};
-use super::{altering, cells};
+use super::{altering, cells, truncates};
 use crate::capture::NO_BACKFILL;
 use crate::database::{Cause, DatabaseError};
 use crate::jdbc::Database;
@@ -31,11 +32,21 @@ const ZERO_IS_A_KEY: &str = "SET SESSION sql_mode = CONCAT(@@sql_mode, ',NO_AUTO
 pub(super) struct Tables {
     database: Database,
     settings: Settings,
-    /// By topic, schema of the key, schema of the value unless that is null, and unchanged fields.
-    layouts: HashMap<(Arc<str>, Option<Schema>, Option<Option<Schema>>, Vec<usize>), Rc<Layout>>,
+    layouts: HashMap<RecordShape, Rc<Layout>>,
     /// By table and column, the name of the field that was last written to it.
     spellings: HashMap<String, String>,
     context: Context,
+}
+
+/// The parts of a record that decide its layout.
+#[derive(PartialEq, Eq, Hash)]
+struct RecordShape {
+    topic: Arc<str>,
+    key: Option<Schema>,
+    /// `None` for a delete.
+    value: Option<Option<Schema>>,
+    unchanged: Vec<usize>,
+    has_origin: bool,
 }
 
 impl Tables {
@@ -109,7 +120,10 @@ impl Tables {
 
         // By table, column and type. Of several alterations, that for the longest value serves all.
         let mut needed = BTreeMap::<[String; 3], Alteration>::new();
-        for record in records.iter().filter(|record| has_schema(record)) {
+        for record in records {
+            if !has_schema(record) || truncates::is_truncate(record) {
+                continue;
+            }
             let Ok(Some(layout)) = self.layout(driver, record) else {
                 continue;
             };
@@ -188,23 +202,23 @@ impl Tables {
         } else {
             Operation::Update
         };
-        let value_schema = (operation != Operation::Delete).then(|| record.value.schema.clone());
-        let key = (
-            record.topic.clone(),
-            record.key.schema.clone(),
-            value_schema,
+        let shape = RecordShape {
+            topic: record.topic.clone(),
+            key: record.key.schema.clone(),
+            value: (operation != Operation::Delete).then(|| record.value.schema.clone()),
             unchanged,
-        );
+            has_origin: self.settings.notes_origin(record),
+        };
         if let Some(layout) = self
             .layouts
-            .get(&key)
+            .get(&shape)
             .filter(|layout| layout.operation == operation)
         {
             return Ok(Some(layout.clone()));
         }
 
         let table = self.table(driver, &record.topic)?;
-        let mut columns = self.settings.columns(record, operation, &key.3)?;
+        let mut columns = self.settings.columns(record, operation, &shape.unchanged)?;
         for column in &mut columns {
             column.name = self.validated_name(&column.name)?;
         }
@@ -215,12 +229,11 @@ impl Tables {
             Some(found) => !found.is_generated,
             None => column.schema.name() != Some(JSON_NULL),
         });
-        if columns.is_empty() && operation != Operation::Truncate {
+        if columns.is_empty() {
             return Err(Error::record("The record has no value for any column."));
         }
 
-        let finds_no_row = (matches!(operation, Operation::Delete | Operation::Truncate)
-            || !key.3.is_empty())
+        let finds_no_row = (operation == Operation::Delete || !shape.unchanged.is_empty())
             && existing.is_empty()
             && self.settings.creates;
         if finds_no_row
@@ -276,19 +289,12 @@ impl Tables {
             column.target = found.clone();
         }
 
-        if self.database.dialect == Dialect::Postgres {
-            match rule_out_overloads(driver, &table, &mut columns) {
-                // A server that only speaks PostgreSQL's protocol may lack these catalogues.
-                Err(error) if UNSUPPORTED.contains(&&*error.code) => {}
-                outcome => outcome?,
-            }
-        }
-
+        self.rule_out_overloads(driver, &table, &mut columns)?;
         if self.layouts.len() == LAYOUTS_MAX {
             self.clear_layouts();
         }
 
-        let layout = Rc::new(Layout::new(
+        let mut layout = Layout::new(
             self.database.dialect,
             table,
             operation,
@@ -296,9 +302,84 @@ impl Tables {
             existing,
             record,
             &self.settings,
-        ));
-        self.layouts.insert(key, layout.clone());
+        );
+        if shape.has_origin {
+            add_origins(driver, &mut layout)?;
+        }
+
+        let layout = Rc::new(layout);
+        self.layouts.insert(shape, layout.clone());
         Ok(Some(layout))
+    }
+
+    /// Works out the table of a `TRUNCATE` event, and its origins. Returns `None` if that table has
+    /// yet to be created.
+    pub(super) fn truncate_layout(
+        &mut self,
+        driver: &mut dyn Driver,
+        record: &SinkRecord,
+    ) -> Result<Option<Rc<Layout>>> {
+        let dialect = self.database.dialect;
+        let table = self.table(driver, &record.topic)?;
+        let existing = driver.columns(dialect, &table)?;
+        if existing.is_empty() {
+            return self.check_creation(&table).map(|()| None);
+        }
+
+        // The rows after the event need origins, or its copies in other partitions remove them.
+        let mut origins = None;
+        if self.settings.notes_origin(record) {
+            let names = self.settings.key_names(record);
+            let find = |name: &String| find_column(&existing, &self.database.name(name));
+            let key: Option<Vec<_>> = names.iter().map(find).collect();
+            origins = Origins::open(driver, dialect, &table, &key.unwrap_or_default())?;
+            self.clear_layouts();
+        }
+
+        let mut key = Vec::from_iter(origins.iter().flat_map(Origins::key).map(Column::joining));
+        self.rule_out_overloads(driver, &table, &mut key)?;
+        let operation = Operation::Truncate;
+        let mut layout = Layout::new(
+            dialect,
+            table,
+            operation,
+            Vec::new(),
+            existing,
+            record,
+            &self.settings,
+        );
+        if let Some(origins) = origins {
+            layout.set_origins(origins, key);
+        }
+        Ok(Some(Rc::new(layout)))
+    }
+
+    /// Calls [`rule_out_overloads`] where the database has overloads.
+    fn rule_out_overloads(
+        &self,
+        driver: &mut dyn Driver,
+        table: &TableId,
+        columns: &mut [Column],
+    ) -> Result<()> {
+        if self.database.dialect != Dialect::Postgres {
+            return Ok(());
+        }
+        match rule_out_overloads(driver, table, columns) {
+            // A server that only speaks PostgreSQL's protocol may lack these catalogues.
+            Err(error) if UNSUPPORTED.contains(&&*error.code) => Ok(()),
+            outcome => Ok(outcome?),
+        }
+    }
+
+    /// Fails unless the missing table may be created.
+    fn check_creation(&self, table: &TableId) -> Result<()> {
+        if self.settings.creates {
+            return Ok(());
+        }
+        Err(Error::setting(
+            "auto.create",
+            format!("The table {table} does not exist."),
+        ))
     }
 
     /// Warns if record fields such as `id` and `ID` end up in the same database column. Detects
@@ -401,13 +482,7 @@ impl Tables {
         columns: &[Column],
         record: &SinkRecord,
     ) -> Result<String> {
-        if !self.settings.creates {
-            return Err(Error::setting(
-                "auto.create",
-                format!("The table {table} does not exist."),
-            ));
-        }
-
+        self.check_creation(table)?;
         let dialect = self.database.dialect;
         // A column of the key keeps the place that its field has in the value.
         let place =
@@ -554,6 +629,17 @@ impl Tables {
             dialect.quote(&column.name)
         ))
     }
+}
+
+/// Gives the layout its table of origins, if it has a key and the database allows one.
+fn add_origins(driver: &mut dyn Driver, layout: &mut Layout) -> Result<()> {
+    let key = Vec::from_iter(layout.columns.iter().filter(|it| it.is_key).cloned());
+    let targets = Vec::from_iter(key.iter().map(|column| &column.target));
+    if let Some(mut origins) = Origins::open(driver, layout.dialect, &layout.table, &targets)? {
+        origins.follow(driver, layout.dialect, &targets)?;
+        layout.set_origins(origins, key);
+    }
+    Ok(())
 }
 
 /// Tells whether the record's schema was declared, and not inferred from its value.

@@ -101,6 +101,7 @@ impl TableFilter {
                 .iter()
                 .any(|wanted| wanted.eq_ignore_ascii_case(&kind))
                 || !self.accepts(&names, is_near)
+                || table.name.starts_with(crate::jdbc::ORIGINS_PREFIX)
             {
                 continue;
             }
