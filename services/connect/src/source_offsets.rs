@@ -63,8 +63,13 @@ impl SourceOffsets {
         let own = match (topic, stores.state.offsets.file_id()) {
             (None, _) | (Some(STANDALONE_TOPIC), None) => None,
             (Some(topic), id) => {
-                let id = id.filter(|_| topic == STANDALONE_TOPIC);
-                let key_prefix = id.map_or_else(String::new, |id| format!("{id}/"));
+                let key_prefix = if let Some(id) = id
+                    && topic == STANDALONE_TOPIC
+                {
+                    format!("{id}/")
+                } else {
+                    String::new()
+                };
                 OwnTopic::new(io, owner, &client_id, settings, config, topic, key_prefix)?
             }
         };
@@ -77,6 +82,12 @@ impl SourceOffsets {
             known: ConnectorOffsets::default(),
             saving: None,
         })
+    }
+
+    /// Reads only the file's copy of the offsets in [`STANDALONE_TOPIC`]. That topic has no end
+    /// while a killed task's transaction is open, and only the next task aborts it.
+    pub(crate) fn skip_standalone_topic(&mut self) {
+        self.own.take_if(|own| own.name == STANDALONE_TOPIC);
     }
 
     /// Polls the loading of the connector's source offsets. Returns `true` once it has read every

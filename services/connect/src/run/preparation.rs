@@ -223,7 +223,7 @@ impl Preparation {
     /// Starts reading the connector's stored source offsets. Returns the startup state that waits
     /// for the read to finish.
     fn read_offsets(&self, scope: &mut RunContext<'_>) -> Result<Step> {
-        SourceOffsets::new(
+        let mut offsets = SourceOffsets::new(
             scope.io,
             scope.id,
             scope.settings,
@@ -231,8 +231,12 @@ impl Preparation {
             &scope.job.connector,
             &self.plan.config,
             self.plan.is_exactly_once,
-        )
-        .map(Step::ReadingOffsets)
+        )?;
+        // A standalone worker starts tasks only after their connector.
+        if scope.job.task.is_none() {
+            offsets.skip_standalone_topic();
+        }
+        Ok(Step::ReadingOffsets(offsets))
     }
 
     /// Tells the plugin host to start the prepared connector or task. Returns the state machine
