@@ -236,18 +236,15 @@ fn await_copies(
         format_count(copied, "table")
     ));
     if let Some(query) = tables.iter().find_map(|(_, copy)| copy.query.as_ref()) {
-        let trust = match save_authorities(&pipeline.node.url, &pipeline.node.keys) {
-            Ok(Some(file)) => {
-                let file = file.display().to_string().replace('\'', "''");
-                format!("SET ca_cert_file = '{file}'; ")
-            }
-            Ok(None) => String::new(),
+        let query = match save_authorities(&pipeline.node.url, &pipeline.node.keys) {
+            Ok(Some(file)) => ottla_service::duckdb::trusting(&file, query),
+            Ok(None) => query.clone(),
             Err(why) => {
                 print_line(&format!("DuckDB must trust the cluster's authority: {why}"));
-                String::new()
+                query.clone()
             }
         };
-        print_line(&format!("DuckDB: {trust}{query}"));
+        print_line(&format!("DuckDB: {query}"));
     }
 
     print_line(&format!(

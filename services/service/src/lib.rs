@@ -13,6 +13,8 @@ mod brokers;
 pub mod command;
 pub mod common;
 #[cfg(feature = "native")]
+pub mod duckdb;
+#[cfg(feature = "native")]
 mod http;
 pub mod key;
 mod metrics;

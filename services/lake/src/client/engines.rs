@@ -16,12 +16,9 @@ pub(super) fn lines(attach: &Json, url: &str, keys: &Keys) -> String {
     match save_authorities(url, keys) {
         Ok(None) => {}
         Ok(Some(file)) => {
+            duckdb = ottla_service::duckdb::trusting(&file, &duckdb);
             let file = file.display().to_string();
             let in_python = Json::from(&*file);
-            duckdb = format!(
-                "SET ca_cert_file = '{}'; {duckdb}",
-                file.replace('\'', "''")
-            );
             python = format!(
                 "import os; os.environ.update(SSL_CERT_FILE={in_python}, REQUESTS_CA_BUNDLE={in_python}); {python}"
             );
