@@ -75,16 +75,27 @@ class Lakes(Readers):
         until("it tells", lambda: "replaced" in str(self.lake.status("again")["last_error"]))
         self.assertEqual(sorted(column(self.lake.land("again", '{"n":4}'), "n")), [1, 2, 3, 4])
 
-    def test_an_owners_rollback_tag_and_partitions_hold(self) -> None:
+    def lake_with_catalog(self, node: int, *lines: str) -> Lake:
         server = self.enterContext(HTTPServer(("127.0.0.1", 0), Catalog))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.addCleanup(server.shutdown)
-        lake = Lake(
-            broker(self.place, 2),
-            f"catalog=http://127.0.0.1:{server.server_port}",
-            "warehouse=own",
-            "snapshot.retention.ms=1000",
-        ).start()
+        catalog = f"catalog=http://127.0.0.1:{server.server_port}"
+        return Lake(broker(self.place, node), catalog, f"warehouse=own-{node}", *lines).start()
+
+    def test_a_snapshot_from_before_a_widening_keeps_its_numbers(self) -> None:
+        lake = self.lake_with_catalog(4)
+        lake.land("w", '{"n":1,"in":{"n":1}}')
+        first = lake.table("w").current_snapshot().snapshot_id
+        lake.land("w", '{"n":2.5,"in":{"n":2.5},"later":1}')
+        self.assertEqual(lake.table("w").scan(snapshot_id=first).to_arrow()["n"].to_pylist(), [1])
+
+        lake.stop().table("w").manage_snapshots().set_current_snapshot(first).commit()
+        rows = lake.start().land("w", '{"n":3,"in":{"n":3}}')
+        self.assertEqual([(it["n"], it["in"]["n"]) for it in rows], [(1, 1), (2.5, 2.5), (3, 3)])
+        self.assertEqual(column(rows, "later"), [None, 1, None])
+
+    def test_an_owners_rollback_tag_and_partitions_hold(self) -> None:
+        lake = self.lake_with_catalog(2, "snapshot.retention.ms=1000")
         lake.land("t", '{"n":1}')
         first = lake.table("t").current_snapshot().snapshot_id
         lake.table("t").manage_snapshots().create_tag(first, "audit").commit()
@@ -138,7 +149,8 @@ class Lakes(Readers):
                 wanted = [[Decimal(it)] * 3 for it in numbers[: key + 1]]
                 self.assertEqual([[Decimal(str(it)) for it in row] for row in found], wanted)
                 self.assertEqual([name for name in rows[0] if "__" in name], [])
-            self.assertEqual([it["list"] for it in rows[:2]], [[1, 10], [1, 10.1]])
+            self.assertEqual([it["list"] for it in rows], [[1, Decimal(it)] for it in numbers])
+            self.assertEqual(self.lake.status(topic)["rest_rows"], 0)
 
     def test_numbers_that_no_type_holds_together_keep_their_extra_column(self) -> None:
         self.lake.land("apart", '{"n":9007199254740993,"own":1,"own__double":0.5}')

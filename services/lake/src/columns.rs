@@ -29,7 +29,7 @@ pub(crate) use self::alteration::{Alteration, NewNames};
 use self::column::{Column, Data};
 use self::fields::{Fields, SchemaEvolution};
 pub(crate) use self::fields::{extra_column_name, is_column_of};
-pub(crate) use self::json::Object;
+pub(crate) use self::json::{DECIMAL, Object};
 pub(crate) use self::kafka::{KAFKA, TIMESTAMP, partitions_and_timestamps, topic_id_and_header};
 pub(crate) use self::typed::size_in_columns;
 use crate::error::{Error, Result};

@@ -1,5 +1,6 @@
 //! An Iceberg table as its writer holds it: one version, which only its own commits replace.
 
+mod copying;
 mod data_files;
 mod expiry;
 pub(crate) mod file_name;

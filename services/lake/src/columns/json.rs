@@ -9,12 +9,16 @@ use ottla_formats::{Value, decimal};
 use super::column::{Column, Data, last_offset};
 use super::fields::{
     DEPTH_MAX, FIELDS_MAX, Fields, SchemaEvolution, add_to_rest, is_valid_name, list_of, struct_of,
-    suffix,
 };
 use super::typed::decimal_for;
 
 /// A double holds every integer up to this one.
 const EXACT_MAX: u64 = 1 << 53;
+/// It holds every long, and the fractions of up to 18 digits.
+pub(crate) const DECIMAL: PrimitiveType = PrimitiveType::Decimal {
+    precision: 38,
+    scale: 18,
+};
 /// The most significant digits that a printed double needs.
 const DOUBLE_DIGITS_MAX: usize = 17;
 
@@ -162,11 +166,15 @@ impl Fields {
                 )
             }
             (Data::List(..), Some(kind), Some(mut list))
-                if suffix(&first.field.field_type).replace("long", "double") == suffix(&kind)
-                    && suffix(&kind).ends_with("double") =>
+                if are_lists_of_numbers(&first.field.field_type, &kind) =>
             {
+                let wide = if has_only_doubles(&mut list.clone())? {
+                    PrimitiveType::Double
+                } else {
+                    DECIMAL
+                };
                 whole = str::from_utf8(list.raw()?).unwrap_or_default();
-                (Some(kind), true)
+                (Some(with_elements(&kind, wide)), true)
             }
             _ => (None, false),
         };
@@ -337,6 +345,44 @@ impl Column {
             _ => return None,
         }
         Some(())
+    }
+}
+
+/// Tells whether a column's type `own` is a list of longs or doubles, and `other` a list of numbers
+/// that is nested as deeply.
+fn are_lists_of_numbers(own: &Type, other: &Type) -> bool {
+    use PrimitiveType::{Decimal, Double, Long};
+    match (own, other) {
+        (Type::List(own), Type::List(other)) => are_lists_of_numbers(
+            &own.element_field.field_type,
+            &other.element_field.field_type,
+        ),
+        (Type::Primitive(Long | Double), Type::Primitive(Long | Double | Decimal { .. })) => true,
+        _ => false,
+    }
+}
+
+/// Returns a type that is nested like `list`, and whose innermost elements have the type `element`.
+fn with_elements(list: &Type, element: PrimitiveType) -> Type {
+    match list {
+        Type::List(list) => list_of(with_elements(&list.element_field.field_type, element)),
+        _ => element.into(),
+    }
+}
+
+/// Consumes the next value, and tells whether a double holds each number in its lists.
+fn has_only_doubles(reader: &mut Reader<'_>) -> Result<bool, JsonError> {
+    match reader.peek()? {
+        Token::Number => Ok(parse_exact_double(reader.number()?).is_some()),
+        Token::Array => {
+            let mut are_doubles = true;
+            reader.begin_array()?;
+            while reader.next_element()? {
+                are_doubles &= has_only_doubles(reader)?;
+            }
+            Ok(are_doubles)
+        }
+        _ => reader.skip().map(|()| true),
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use arrow_array::BooleanArray;
 use arrow_select::filter::filter_record_batch;
-use futures_util::TryStreamExt as _;
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{Datum, ManifestContentType, PrimitiveLiteral};
 use ottla_process::now_ms;
 
+use super::copying::Destination;
 use super::data_files::FILE_BYTES;
 use super::file_name::FileName;
 use super::reading::conform_batch;
@@ -109,7 +109,7 @@ impl Table {
             {
                 if files_left > 0 && bytes_left > 0 {
                     change.changes_rows |= self
-                        .copy_live_rows(&file, cutoff_us, latest.as_deref_mut(), &mut merged)
+                        .copy_unexpired_rows(&file, cutoff_us, latest.as_deref_mut(), &mut merged)
                         .await?;
                     files_left -= 1;
                     bytes_left = bytes_left.saturating_sub(file.bytes);
@@ -198,29 +198,19 @@ impl Table {
         Ok(partitions.into_values().collect())
     }
 
-    /// Copies a data file's rows to `merged`, as part of compacting the table. Drops expired rows,
-    /// which are older than `cutoff_us`, and rows that the key index `latest` shows to be
-    /// superseded. Returns whether any row had expired.
-    async fn copy_live_rows(
+    /// Copies a data file's live rows to `merged`, apart from those older than `cutoff_us`. Returns
+    /// whether any row had expired.
+    async fn copy_unexpired_rows(
         &self,
         file: &Candidate,
         cutoff_us: i64,
-        mut latest: Option<&mut LatestRows>,
+        latest: Option<&mut LatestRows>,
         merged: &mut DataFiles,
     ) -> Result<bool> {
         let schema = self.metadata().current_schema();
         let target = Arc::new(schema_to_arrow_schema(schema)?);
-        let mut reader = self.reader(&file.url, file.bytes, &target).await?;
-        if let Some(rows) = latest
-            .as_ref()
-            .and_then(|latest| latest.live_rows(&file.url))
-        {
-            reader = reader.with_row_selection(rows);
-        }
-
-        let mut batches = reader.build()?;
         let mut has_expired = false;
-        while let Some(batch) = batches.try_next().await? {
+        let drop_expired = |batch| {
             let batch = conform_batch(batch, &target)?;
             let is_kept: BooleanArray = partitions_and_timestamps(&batch)?
                 .1
@@ -228,15 +218,16 @@ impl Table {
                 .map(|us| Some(us.is_none_or(|us| us >= cutoff_us)))
                 .collect();
             has_expired |= is_kept.false_count() > 0;
+            Ok(filter_record_batch(&batch, &is_kept)?)
+        };
 
-            let batch = filter_record_batch(&batch, &is_kept)?;
-            let written = merged
-                .write(self, Arc::clone(schema), batch.clone())
-                .await?;
-            latest
-                .iter_mut()
-                .try_for_each(|latest| latest.index(&batch, &written))?;
-        }
+        let to = Destination {
+            schema,
+            files: merged,
+            latest,
+        };
+        self.copy_live_rows(&file.url, file.bytes, to, drop_expired)
+            .await?;
         Ok(has_expired)
     }
 }

@@ -17,16 +17,11 @@ use iceberg::spec::{
     StructType, Type,
 };
 
+use super::copying::Destination;
 use super::reading::{Sources, cast_number, conform_merged, id};
 use super::{Change, DataFiles, LatestRows, Table, manifests};
-use crate::columns::{KAFKA, extra_column_name};
+use crate::columns::{DECIMAL, KAFKA, extra_column_name};
 use crate::error::Result;
-
-/// It holds every long, and the fractions of up to 18 digits.
-const DECIMAL: PrimitiveType = PrimitiveType::Decimal {
-    precision: 38,
-    scale: 18,
-};
 
 /// A column of numbers, or of lists of them, with its extra columns.
 struct Family {
@@ -117,24 +112,51 @@ impl Table {
         };
         let mut rewritten = DataFiles::default();
         for (url, bytes) in files {
-            let mut reader = self.reader(&url, bytes, &old).await?;
-            if let Some(rows) = latest.as_ref().and_then(|latest| latest.live_rows(&url)) {
-                reader = reader.with_row_selection(rows);
-            }
-            let mut batches = reader.build()?;
-            while let Some(batch) = batches.try_next().await? {
-                let batch = conform_merged(batch, &new, &wider.sources)?;
-                let written = rewritten
-                    .write(self, Arc::clone(&after), batch.clone())
-                    .await?;
-                if let Some(latest) = &mut latest {
-                    latest.index(&batch, &written)?;
-                }
-            }
+            let to = Destination {
+                schema: &after,
+                files: &mut rewritten,
+                latest: latest.as_deref_mut(),
+            };
+            let convert = |batch| conform_merged(batch, &new, &wider.sources);
+            self.copy_live_rows(&url, bytes, to, convert).await?;
             change.removed.insert(url, ManifestContentType::Data);
         }
         self.commit_files(change, &mut rewritten, latest).await?;
         Ok(true)
+    }
+
+    /// Gives the table the columns of its snapshot again, if it was rolled back to before a widening.
+    /// A rollback keeps the newest schema, whose wider column that snapshot's files lack. The records
+    /// since are read again, and widen the column once more.
+    pub(crate) async fn undo_widening(&mut self) -> Result {
+        let table = self.metadata();
+        let Some(snapshot) = table.current_snapshot() else {
+            return Ok(());
+        };
+        if snapshot.sequence_number() == table.last_sequence_number() {
+            return Ok(());
+        }
+
+        let then = snapshot.schema(table)?;
+        let now = table.current_schema();
+        let was_widened = |(id, name): (&i32, &String)| {
+            let wider = now.field_by_name(name).filter(|field| field.id != *id);
+            let pair = then.field_by_id(*id).zip(wider);
+            pair.is_some_and(|(old, new)| has_other_numbers(&old.field_type, &new.field_type))
+        };
+        if !then.field_id_to_name_map().iter().any(was_widened) {
+            return Ok(());
+        }
+
+        // A later column may partition the table.
+        let later = now.as_struct().fields().iter().filter(|field| {
+            then.field_by_name(&field.name).is_none() && then.field_by_id(field.id).is_none()
+        });
+        let restored = Schema::builder()
+            .with_fields(then.as_struct().fields().iter().chain(later).cloned())
+            .with_identifier_field_ids(now.identifier_field_ids())
+            .build()?;
+        self.set_schema(&restored).await
     }
 
     /// Tells whether the table's partitions, order and identity do without the family's columns.

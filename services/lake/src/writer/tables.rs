@@ -101,11 +101,14 @@ impl TopicTables {
         )
         .await?;
 
-        let records = Table::open(home, name, first_schema(&[])?, settings.adopts).await?;
+        let mut records = Table::open(home, name, first_schema(&[])?, settings.adopts).await?;
         let furthest = Progress::read(records.metadata().properties(), topic)?;
         let mut committed = Progress::read(records.state_properties(), topic)?;
         committed.keeps_latest |= committed.topic_id.is_empty() && settings.keeps_latest;
         settings.keeps_latest = committed.keeps_latest;
+        if committed.mode == Some(Mode::Json) && !committed.is_captured {
+            records.undo_widening().await?;
+        }
 
         let has_logical_types = *settings
             .has_logical_types
