@@ -113,23 +113,6 @@ class Databases(Pipelines):
         self.becomes(2, lambda: len(target.rows("t")))
         self.assertEqual(target.sql("SELECT jsonb_agg(t ORDER BY n) FROM t"), [(rows,)])
 
-    def test_a_truncate_stops_a_copy_that_may_not_follow_it(self) -> None:
-        source, target = self.server.database(ONE_ROW), self.server.database()
-        self.capture(source, {"skipped.operations": "none"})
-        self.worker.put(
-            "copy",
-            {
-                **target.jdbc("Sink"),
-                **COPY,
-                "topics": f"{source.name}.public.a",
-                "table.name.format": "a",
-                "auto.create": True,
-            },
-        )
-        self.becomes(["(1,x)"], target.rows, "a")
-        source.sql("TRUNCATE a")
-        self.worker.shows("copy", "stays FAILED", "truncate.enabled")
-
     def test_connectors_share_a_publication(self) -> None:
         source = self.server.database(f"{ONE_ROW} CREATE TABLE b (id int)")
         filtered = {"publication.autocreate.mode": "filtered"}
@@ -544,7 +527,7 @@ class Databases(Pipelines):
             "transforms.name.regex": r".*\.(.*)",
             "transforms.name.replacement": "$1",
         }
-        rules = {"auto.create": True, "auto.evolve": True, "truncate.enabled": True}
+        rules = {"auto.create": True, "auto.evolve": True}
         topics = {"topics.regex": rf"{source.name}\..*"}
         return self.worker.put(target.name, {**target.jdbc("Sink"), **COPY, **route, **rules, **topics})
 
@@ -584,7 +567,7 @@ class Databases(Pipelines):
             "CREATE TABLE a (id int PRIMARY KEY, n int NOT NULL, r real, gone text NOT NULL,"
             " old int DEFAULT 5); INSERT INTO a VALUES (1, 1, 0.5, 'x')"
         )
-        self.capture(source, {"skipped.operations": "none"})
+        self.capture(source, {})
         self.copy_all(source, target)
         self.becomes(source.rows("shapes"), target.rows, "shapes")
         source.sql(

@@ -129,7 +129,7 @@ def texts(node: Node, topic: str) -> list[str]:
 class Worker:
     """A standalone worker, which is given its connectors again after a restart."""
 
-    def __init__(self, node: Node, *lines: str) -> None:
+    def __init__(self, node: Node, *lines: str, is_static: bool = True) -> None:
         self.place, self.url, self.file = node.place, f"http://{address()}", next(NAMES)
         self.command, self.connectors = [OTTLA, "connect-standalone"], dict[str, Config]()
         own = [
@@ -140,7 +140,9 @@ class Worker:
             "consumer.metadata.max.age.ms=500",
         ]
         # A static member need not wait for the session of a killed one.
-        (self.place.path / self.file).write_text("\n".join([*own, "consumer.group.instance.id=one", *lines]))
+        if is_static:
+            own.append("consumer.group.instance.id=one")
+        (self.place.path / self.file).write_text("\n".join([*own, *lines]))
 
     def start(self) -> "Worker":
         self.process = self.place.start(*self.command, self.file)

@@ -136,7 +136,6 @@ class Tables(Pipelines):
                 "publication.autocreate.mode": draw.choice(["filtered", "all_tables"]),
                 "publish.via.partition.root": draw.random() < 0.3,
                 "replica.identity.autoset.values": draw.choice(["", "public.b:FULL"]),
-                "skipped.operations": "none",
                 "snapshot.mode": mode,
                 "signal.data.collection": "public.signals",
                 "incremental.snapshot.chunk.size": 2,
@@ -145,7 +144,7 @@ class Tables(Pipelines):
         if mode == "no_data":
             data = '{"data-collections": ["public.[ab]"]}'
             self.source.sql(f"INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{data}')")
-        copy = {**COPY, "truncate.enabled": True, "auto.evolve": True, "db.timezone": draw.choice(ZONES)}
+        copy = {**COPY, "auto.evolve": True, "db.timezone": draw.choice(ZONES)}
         port = next(self.ports)
         for table in "ab":
             self.worker.put(

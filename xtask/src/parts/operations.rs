@@ -24,7 +24,10 @@ pub fn gate(given: &Given) -> Outcome {
 
 pub fn copies(given: &Given) -> Outcome {
     run(
-        unittest("env", "tables databases polls copies mariadb_copies")?,
+        unittest(
+            "env",
+            "tables databases polls copies mariadb_copies truncates",
+        )?,
         given.limit,
     )
 }

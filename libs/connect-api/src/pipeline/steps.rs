@@ -397,8 +397,13 @@ impl ConditionalTransform {
             return Ok(truncates::unwrap(&self.step, record));
         }
         match self.transform.apply(record.clone()) {
+            // The event is for every partition, whichever one a transform chooses.
+            Ok(changed) => Ok(changed.map(|changed| Record {
+                partition: record.partition,
+                ..changed
+            })),
             Err(error) if error.is_permanent() => Ok(Some(record)),
-            changed => changed.map_err(failure),
+            Err(error) => Err(failure(error)),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_connect_api::Record;
+use ottla_connect_api::host::{TABLE_HEADER, TRUNCATE_HEADER};
 use ottla_connect_api::testing::SourceHarness;
 use ottla_formats::SchemaAndValue;
 use ottla_formats::json::{Json, Mapping};
@@ -70,8 +71,16 @@ impl Capture for Ottla {
                     .as_str()
                     .map_or_else(|| json(data), str::to_owned)
             };
+            // Debezium has neither these headers nor a key in a TRUNCATE.
+            let is_truncate = headers.iter().any(|header| header.key == TRUNCATE_HEADER);
+            let key = if is_truncate {
+                SchemaAndValue::NULL
+            } else {
+                key
+            };
             let headers = headers
                 .iter()
+                .filter(|header| ![TABLE_HEADER, TRUNCATE_HEADER].contains(&&*header.key))
                 .map(|header| (header.key.clone(), text(&header.data)));
             self.events
                 .entry(topic.to_string())
@@ -233,8 +242,11 @@ fn play(
         run(|settings| Box::new(Debezium::start(settings)))
     });
     let found = run(|settings| {
-        // Debezium writes null for a value that its field cannot hold.
-        let settings = settings.with(&[("event.converting.failure.handling.mode", "warn")]);
+        // Debezium writes null for a value that its field cannot hold, and skips a TRUNCATE.
+        let mut settings = settings.with(&[("event.converting.failure.handling.mode", "warn")]);
+        if settings.pairs().all(|(key, _)| key != "skipped.operations") {
+            settings = settings.with(&[("skipped.operations", "t")]);
+        }
         Box::new(Ottla {
             source: settings.source().expect("it starts"),
             events: Events::new(),
