@@ -10,7 +10,8 @@ from pipelines import COPY, NAMES, Config, Database, MariaDb, Postgres, Worker, 
 from readers import Readers
 
 TABLES = """CREATE TABLE a (id int PRIMARY KEY, v text); CREATE TABLE b (LIKE a INCLUDING ALL);
-    INSERT INTO a SELECT generate_series(1, 20), 'old'; INSERT INTO b SELECT generate_series(101, 120), 'b';"""
+    INSERT INTO a SELECT generate_series(1, 20), 'old';
+    INSERT INTO b SELECT generate_series(101, 120), 'b';"""
 REFILL = "TRUNCATE a; INSERT INTO a SELECT generate_series(15, 30), 'new'"
 UNWRAP = {"transforms.row.type": "io.debezium.transforms.ExtractNewRecordState"}
 DAILY = {"transforms.day.type": "org.apache.kafka.connect.transforms.TimestampRouter"}

@@ -68,7 +68,7 @@ impl Broadcaster {
         })
     }
 
-    /// Advances the lookup of the topics that `records` broadcast to. Returns whether all are known.
+    /// Advances the lookup of the topics that `records` broadcast to. Tells whether it has ended.
     pub(super) fn look_up(
         &mut self,
         scope: &mut RunContext<'_>,

@@ -60,9 +60,9 @@ impl StreamContext<'_> {
     }
 }
 
-/// Returns the key of the `TRUNCATE` events of `table`, without which a compacted topic would refuse
-/// them. It fits the rows' `schema`, as a registry demands. Its values lie far from those of rows
-/// and differ between tables, so that compaction replaces the event only by the table's next one.
+/// Returns the key of the `TRUNCATE` events of `table`, which a compacted topic demands. It fits
+/// the rows' `schema`, as a registry demands. Its values lie far from those of rows and differ
+/// between tables, so that compaction replaces the event only by the table's next one.
 pub(super) fn event_key(schema: &Schema, table: &str) -> Value {
     let text = format!("__ottla.truncate {table}");
     let digest = Md5::digest(&text);

@@ -217,13 +217,17 @@ impl<'a> Row<'a> {
         rounded: &mut Vec<String>,
     ) -> Result<Self> {
         let cells = layout.cells(record, database, rounded)?;
-        let origin =
-            match &layout.origins {
-                Some(origins) if layout.operation != Operation::Truncate => Some(Box::new(
-                    Self::new(record, Rc::clone(origins), database, rounded)?,
-                )),
-                _ => None,
-            };
+
+        // A key with a null identifies no row, and the origins would refuse it.
+        let mut columns = layout.columns.iter().zip(&cells);
+        let lacks_key = columns.any(|(column, cell)| column.is_key && *cell == Cell::Null);
+        let origin = match &layout.origins {
+            Some(origins) if layout.operation != Operation::Truncate && !lacks_key => {
+                let origin = Self::new(record, Rc::clone(origins), database, rounded)?;
+                Some(Box::new(origin))
+            }
+            _ => None,
+        };
         Ok(Self {
             record,
             layout,

@@ -125,8 +125,8 @@ impl Table {
         Ok(true)
     }
 
-    /// Gives the table the columns of its snapshot again, if it was rolled back to before a widening.
-    /// A rollback keeps the newest schema, whose wider column that snapshot's files lack. The records
+    /// Restores the snapshot's own columns, if the table was rolled back to before a widening. A
+    /// rollback keeps the newest schema, whose wider column that snapshot's files lack. The records
     /// since are read again, and widen the column once more.
     pub(crate) async fn undo_widening(&mut self) -> Result {
         let table = self.metadata();
