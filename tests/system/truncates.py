@@ -108,7 +108,7 @@ class Truncates(Readers):
         topic = next(NAMES)
         steps = {"transforms": "row,merge", **UNWRAP, **merged(topic)}
         self.capture(self.source, {**steps, **partitions(3, "compact")})
-        self.source.sql(f"INSERT INTO b SELECT * FROM a WHERE id < 3; {REFILL}")
+        self.source.sql(REFILL)
         self.source.await_confirmation()
         self.assertEqual([it.partition() for it in read(self.node, topic) if it.value() == b""].count(2), 1)
 
