@@ -112,7 +112,11 @@ impl StreamThread {
         let is_due = self.is_commit_urgent() || self.next_commit <= self.now.monotonic;
         if self.commit.is_idle() && is_due && self.is_dirty() {
             self.send_task_output(true)?;
-            self.commit = Commit::Flushing(Writes::Outputs);
+            self.commit = if self.plan.settings.is_exactly_once {
+                self.send_transaction()
+            } else {
+                Commit::Flushing(Writes::Outputs)
+            };
             self.advance_commit()?;
         }
         Ok(())
@@ -172,9 +176,19 @@ impl StreamThread {
         Ok(())
     }
 
+    /// Sends the records of a commit without waiting between them, since a transaction makes them
+    /// visible together. Only the offsets wait, if their metadata has the ends of changelogs.
+    fn send_transaction(&mut self) -> Commit {
+        if self.plan.changelogs.iter().all(Option::is_none) {
+            return self.step_after(Writes::Tombstones);
+        }
+        self.step_after(Writes::Outputs);
+        self.step_after(Writes::Changelogs)
+    }
+
     /// Starts the next phase of a commit and returns it. `writes` is the phase whose records were
-    /// just acknowledged. A commit writes output records, changelog values, changelog tombstones
-    /// and a backup of the offsets, in that order. It then commits the offsets or the transaction.
+    /// just acknowledged. Without a transaction, a commit writes output records, changelog values,
+    /// changelog tombstones and a backup of the offsets, in that order. It then commits the offsets.
     fn step_after(&mut self, writes: Writes) -> Commit {
         match writes {
             Writes::Outputs => {

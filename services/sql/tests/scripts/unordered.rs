@@ -61,14 +61,14 @@ fn planted_losses_are_found() {
                 .site
                 .session
                 .settings
-                .set("auto.offset.reset", "latest")
+                .set("auto.offset.reset", "latest");
         },
         |script| {
             _ = script
                 .site
                 .session
                 .settings
-                .set(AT_LEAST_ONCE.0, AT_LEAST_ONCE.1)
+                .set(AT_LEAST_ONCE.0, AT_LEAST_ONCE.1);
         },
     ];
     for (number, plant) in plants.into_iter().enumerate() {
