@@ -22,7 +22,8 @@ COPY --from=build /archive/LICENSE /archive/THIRD-PARTY-NOTICES.txt /usr/share/d
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 1000:1000
 WORKDIR /opt/kafka
-ENV PATH=/opt/kafka/bin:/usr/bin:/bin
+# A file without `listeners` means every interface here, since Docker publishes ports only on request.
+ENV PATH=/opt/kafka/bin:/usr/bin:/bin OTTLA_IN_CONTAINER=true
 VOLUME /var/lib/ottla
 EXPOSE 2181 9092 8080
 HEALTHCHECK --interval=5s --start-period=30s CMD ["wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8080/ready"]
@@ -35,7 +36,8 @@ FROM eclipse-temurin:21-jdk AS java
 COPY --from=plain /usr/bin/ottla /usr/bin/
 COPY --from=plain /usr/share/doc/ottla /usr/share/doc/ottla
 COPY --from=apache/kafka:4.3.1 /opt/kafka/libs /usr/share/java/kafka
-RUN mkdir -p /usr/share/java/plugins
+RUN mkdir -p /usr/share/java/plugins && install -d -o 1000 -g 1000 /var/lib/ottla
+VOLUME /var/lib/ottla
 USER 1000:1000
 ENV CONNECT_PLUGIN_PATH=/usr/share/java/plugins
 EXPOSE 8083

@@ -19,7 +19,6 @@ services:
       - -ec
       - |
         cd /var/lib/ottla
-        umask 077
         ottla certs certs --host ${KAFKA_HOST:-localhost} > server.properties
         exec ottla up server.properties --override ottla.https.listeners=0.0.0.0:8443
     stop_grace_period: 90s

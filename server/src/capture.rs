@@ -45,8 +45,8 @@ PGSSLMODE, PGSSLROOTCERT and PGCHANNELBINDING count as they do for psql.
   --remove                 Ends the capture, and undoes its changes to the
                            source. Copies stay. With SOURCE it needs no node.
   --url URL                The node's HTTP listener; http://localhost:8080.
-  --user NAME --password PASSWORD, --command-config FILE
-                           The login at the node.",
+  -b HOST:PORT, --command-config FILE, --user NAME
+                           The cluster, and the login there.",
     run,
 };
 

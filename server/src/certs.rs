@@ -98,6 +98,13 @@ fn create_certificates(options: &Options) -> Outcome<String> {
 
     let made = std::fs::create_dir_all(directory).and_then(|()| std::path::absolute(directory));
     let folder = Folder(made.map_err(|error| format!("{directory}: {error}"))?);
+    if folder.0.to_string_lossy().contains([':', '}']) {
+        return Err(format!(
+            "{}: a reference to a file cannot have : or }} in its path. Take another directory",
+            folder.0.display()
+        )
+        .into());
+    }
     let authority = folder.authority()?;
     if options.has("host") || folder.read("server.pem")?.is_none() {
         let hosts = options
@@ -184,8 +191,8 @@ impl Folder {
         )
     }
 
-    /// Writes the administrator's login files, `admin.password` and `admin.properties`, for use by
-    /// tools. Returns the matching TLS and SASL settings to add to `server.properties`.
+    /// Writes the administrator's login: `admin.password` and `admin.properties` for tools, and
+    /// `server.secrets` for nodes. Returns the matching TLS and SASL settings to add to `server.properties`.
     fn settings(&self, host: &str) -> Outcome<String> {
         const MODULES: &str = "org.apache.kafka.common.security";
         let password = self
@@ -198,13 +205,21 @@ impl Folder {
             "ssl.truststore.type=PEM\n{}",
             property_line("ssl.truststore.location", &path("ca.pem"))
         );
-        let login = format!(
-            "{MODULES}.plain.PlainLoginModule required username=\"admin\" password=\"{password}\""
-        );
+        let login = format!("{MODULES}.plain.PlainLoginModule required username=\"admin\"");
         let client = format!(
-            "security.protocol=SASL_SSL\n{trust}sasl.mechanism=PLAIN\nsasl.jaas.config={login};\n"
+            "security.protocol=SASL_SSL\n{trust}sasl.mechanism=PLAIN\n\
+             sasl.jaas.config={login} password=\"{password}\";\n"
         );
         self.write("admin.properties", &client, SECRET)?;
+
+        // The quotes are in the file, so a reference that is not resolved is a syntax error rather
+        // than a password that everybody knows.
+        self.write("server.secrets", &format!("admin=\"{password}\"\n"), SECRET)?;
+        let secret = format!("${{file:{}:admin}}", path("server.secrets"));
+        let jaas = property_line(
+            "listener.name.sasl_ssl.plain.sasl.jaas.config",
+            &format!("{login} password={secret} user_admin={secret};"),
+        );
 
         let key = property_line("ssl.keystore.location", &path("server.pem"));
         let admin = path("admin.properties");
@@ -225,8 +240,9 @@ ssl.keystore.type=PEM
 {key}{trust}listener.name.controller.ssl.client.auth=required
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=PLAIN
-listener.name.sasl_ssl.plain.sasl.jaas.config={login} user_admin=\"{password}\";
-listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config={MODULES}.scram.ScramLoginModule required;
+config.providers=file
+config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+{jaas}listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config={MODULES}.scram.ScramLoginModule required;
 listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={MODULES}.scram.ScramLoginModule required;
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:admin;User:CN={NODE}

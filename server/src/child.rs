@@ -1,11 +1,12 @@
 //! The processes that `ottla up` and `ottla test` start, from both sides.
 //!
 //! A child's standard input is a socket to its parent. A part reads its settings there, since any
-//! user can list arguments, and writes a byte when it is ready. Every child exits when the socket
+//! user can list arguments, and writes a line when it is ready. Every child exits when the socket
 //! closes, which on every system also happens if the parent is killed.
 
 use std::fs::File;
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
@@ -23,6 +24,10 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
 /// The settings of a part: each key with its value and origin, and the
 /// [routes](ottla_link::link::set_routes) to the node.
 pub(crate) type InheritedSettings = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
+
+/// What a part reports when it is ready: the addresses that it has bound, and whether callers have
+/// to log in.
+pub(crate) type Listening = (Vec<SocketAddr>, bool);
 
 /// The binary, process group and log directory with which child processes are started.
 #[derive(Clone, Debug)]
@@ -75,7 +80,8 @@ impl Launcher {
             command
                 .stdout(log.try_clone()?)
                 .stderr(log)
-                .env("TMPDIR", directory);
+                .env("TMPDIR", directory)
+                .env("STATE_DIRECTORY", directory);
         }
 
         Ok(Child {
@@ -122,7 +128,11 @@ pub(crate) fn init_as_child() -> Option<()> {
         ottla_link::link::set_routes(routes);
     }
 
-    _ = ottla_service::process::ON_READY.set(|| _ = rustix::io::write(io::stdin(), b"\n"));
+    _ = ottla_service::process::ON_READY.set(|has_logins| {
+        let listening: Listening = (ottla_http::connections::addresses(), has_logins);
+        let line = format!("{}\n", serde_json::json!(listening));
+        _ = rustix::io::write(io::stdin(), line.as_bytes());
+    });
     std::thread::spawn(|| {
         wait_for_end_of_input();
         ottla_service::process::request_shutdown();

@@ -8,7 +8,6 @@ mod volumes;
 
 use std::ffi::OsString;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -28,8 +27,10 @@ use crate::tools;
 use ottla_broker::node::joining;
 use ottla_broker::security::listeners;
 use ottla_link::link::Dialer;
-use ottla_process::text;
+use ottla_process::{private, text};
 
+/// The environment variable with which a file without `listeners` means every interface.
+pub(crate) const IN_CONTAINER: &str = "OTTLA_IN_CONTAINER";
 /// The image's default files. They are not specific to a container, so variables replace them.
 const OWN_FILES: [&str; 4] = [
     include_str!("../deploy/image/server.properties"),
@@ -55,6 +56,14 @@ const CREATION_ATTEMPTS: u32 = 8;
 /// Runs a container's command. A broker, a ZooKeeper or a service such as Connect is configured
 /// from the environment variables first.
 pub(crate) fn run(command: &[String]) -> ExitCode {
+    // The image sets the variable. In another image, commands are to inherit it too.
+    if std::env::var_os(IN_CONTAINER).is_none() {
+        let mut arguments = std::env::args_os();
+        let mut again = Command::new(arguments.next().unwrap_or_default());
+        let error = again.args(arguments).env(IN_CONTAINER, "true").exec();
+        return print_failure(&format!("this program cannot start itself: {error}"));
+    }
+
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     let mut all = std::env::vars_os()
         .map(|(name, value)| (lossy(name), lossy(value)))
@@ -177,7 +186,7 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
         (is_zookeeper, &data_dir(path), variables.zookeeper_id())
     {
         let my_id = Path::new(directory).join("myid");
-        let written = std::fs::create_dir_all(directory)
+        let written = private::create_folder(directory)
             .and_then(|()| std::fs::write(&my_id, format!("{id}\n")));
         if let Err(error) = written {
             return print_failure(&format!("{}: {error}", my_id.display()));
@@ -317,12 +326,7 @@ fn write(beside: Option<&Path>, properties: &str) -> Result<PathBuf, String> {
     let mut failure = String::new();
     for path in places.map(|place| place.join(FILE)) {
         // It may hold passwords.
-        let file = std::fs::File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&path);
+        let file = private::create_file(&path);
         match file.and_then(|mut file| file.write_all(properties.as_bytes())) {
             Ok(()) => return Ok(path),
             Err(error) => failure = format!("{}: {error}", path.display()),

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use ottla_node::config::{Origin, Setting};
-use ottla_process::create_default_folder;
+use ottla_process::private::create_default_folder;
 
 const USUAL: &str = "./data";
 const OTHER: &str = "./data-ottla";

@@ -3,10 +3,12 @@
 //! The file becomes the options that the user would otherwise type. A command with any address of
 //! its own gets nothing from it, so the file's login never goes to another cluster.
 
+use ottla_auth::Keys;
 use ottla_service::command::read_keys;
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 pub(crate) const VARIABLE: &str = "OTTLA_CONFIG";
+pub(crate) const LOCAL_BROKER: &str = "localhost:9092";
 const BOOTSTRAP: &str = "bootstrap.servers";
 const REGISTRY: &str = "schema.registry.url";
 const CONFIG_OPTION: &str = "--command-config";
@@ -60,7 +62,7 @@ pub(crate) fn with_default_cluster_arguments(
     arguments: &[String],
 ) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
-        ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
+        ("console", _) if has_positional(arguments) => arguments.to_vec(),
         ("lag" | "console" | "sql" | "import", _) => [
             &options_for_brokers(
                 command,
@@ -71,13 +73,11 @@ pub(crate) fn with_default_cluster_arguments(
             arguments,
         ]
         .concat(),
-        ("demo" | "capture", _) => {
-            with_default_url("ottla.console.url", "--url=", CONFIG_OPTION, arguments)?
-        }
-        ("ksql", _) => with_default_url("ottla.sql.url", "", "--config-file", arguments)?,
+        ("demo" | "capture", _) => with_default_url("ottla.console.url", "--url=", arguments)?,
+        ("ksql", _) => with_default_url("ottla.sql.url", "", arguments)?,
         ("lake", [verb, rest @ ..]) if ["add", "list", "remove"].contains(&verb.as_str()) => [
             vec![verb.clone()],
-            with_default_url("ottla.lake.url", "--url=", CONFIG_OPTION, rest)?,
+            with_default_url("ottla.lake.url", "--url=", rest)?,
         ]
         .concat(),
         _ => arguments.to_vec(),
@@ -142,28 +142,90 @@ fn options_for_brokers(
     Ok(added)
 }
 
-/// Points a command at the default cluster, unless its arguments already give a URL. The URL is
-/// read from the property `key` of the command's own file or of that cluster's, and is prepended as
-/// `url_option`. The file's path is prepended as `file_option`.
+/// Points a command that calls a service at its cluster, unless the arguments give a URL. The URL is
+/// the property `key` of the command's own file or of the default cluster's, and is prepended as
+/// `url_option`. Without that property, only the cluster of `ottla up` has a known URL.
 fn with_default_url(
     key: &str,
     url_option: &str,
-    file_option: &str,
     arguments: &[String],
 ) -> Result<Vec<String>, String> {
-    let own_file = value_of(arguments, &[option_name(file_option)]);
-    let has_url = |file: &&str| read_keys(file).is_ok_and(|keys| keys.get(key).is_some());
-    let mut completed = Vec::new();
-    if let Some(path) = path(own_file).or(own_file.filter(has_url).map(str::to_owned))
-        && value_of(arguments, &["url"]).is_none()
-    {
-        completed.push(format!("{url_option}{}", address(&path, key)?));
-        completed.push(format!("{file_option}={path}"));
+    let (brokers, arguments) = take_brokers(arguments)?;
+    let has_url = if url_option.is_empty() {
+        has_positional(&arguments)
+    } else {
+        value_of(&arguments, &["url"]).is_some()
+    };
+    if has_url {
+        return Ok(arguments);
+    }
+
+    let own_file = value_of(&arguments, &["command-config", "config-file"]);
+    let default_file = if brokers.is_none() {
+        path(own_file)
+    } else {
+        None
+    };
+    let file = default_file.as_deref().or(own_file);
+    let mut keys = match (&default_file, own_file) {
+        (Some(path), _) => read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?,
+        (None, Some(path)) => read_keys(path)?,
+        (None, None) => Keys::default(),
+    };
+    match &brokers {
+        Some(brokers) => keys.set(BOOTSTRAP, &with_host_and_port(brokers), "-b"),
+        None if default_file.is_none() => keys.set_default(BOOTSTRAP, LOCAL_BROKER),
+        None => {}
     }
 
     // The last of a repeated option holds, so the command's own file replaces the default one.
-    completed.extend_from_slice(arguments);
-    Ok(completed)
+    let mut added = Vec::from_iter(file.map(|file| format!("{CONFIG_OPTION}={file}")));
+    match (keys.get(key), file) {
+        (Some(url), _) => added.push(format!("{url_option}{url}")),
+        _ if is_local(&keys) => {}
+        (None, Some(file)) => return Err(lacks(file, key)),
+        (None, None) => {
+            return Err("-b names only the brokers: give the service's URL too".to_owned());
+        }
+    }
+    Ok([added, arguments].concat())
+}
+
+/// Splits the value of `-b` or `--bootstrap-server` from the other arguments.
+fn take_brokers(arguments: &[String]) -> Result<(Option<String>, Vec<String>), String> {
+    let mut brokers = None;
+    let mut others = Vec::new();
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        let (option, attached) = argument.split_once('=').unzip();
+        if ["-b", "--bootstrap-server"].contains(&option.unwrap_or(argument)) {
+            let value = attached.or_else(|| arguments.next().map(String::as_str));
+            brokers = Some(value.ok_or("-b needs a value")?.to_owned());
+        } else {
+            others.push(argument.clone());
+        }
+    }
+    Ok((brokers, others))
+}
+
+/// Completes `HOST` and `:PORT` in a list of addresses, with 9092 and localhost.
+pub(crate) fn with_host_and_port(addresses: &str) -> String {
+    let complete = |address: &str| match address.trim() {
+        port if port.starts_with(':') => format!("localhost{port}"),
+        host if !host.is_empty() && !host.contains(':') => format!("{host}:9092"),
+        whole => whole.to_owned(),
+    };
+    Vec::from_iter(addresses.split(',').map(complete)).join(",")
+}
+
+/// Tells whether client properties name the cluster of `ottla up`, whose services have their usual
+/// ports on this machine.
+pub(crate) fn is_local(keys: &Keys) -> bool {
+    match keys.get(BOOTSTRAP) {
+        // `ottla test --port 9092` writes 127.0.0.1 into its file, and has its parts elsewhere.
+        Some("127.0.0.1:9092") => keys.get("ottla.console.url").is_none(),
+        address => address == Some(LOCAL_BROKER),
+    }
 }
 
 /// Returns the path of the properties file with the addresses of the tools' default cluster. That
@@ -189,7 +251,11 @@ fn address(path: &str, key: &str) -> Result<String, String> {
     let keys = read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?;
     keys.get(key)
         .map(str::to_owned)
-        .ok_or_else(|| format!("{path} has no {key}: add it, or give this command an address"))
+        .ok_or_else(|| lacks(path, key))
+}
+
+fn lacks(path: &str, key: &str) -> String {
+    format!("{path} has no {key}: add it, or give this command an address")
 }
 
 /// Returns the name in `--name` or `--name=value`, and an empty one for any other argument.

@@ -10,14 +10,15 @@ use crate::rest::NodeOptions;
 pub(crate) const DEMO: Command = Command {
     name: "demo",
     help: "\
-USAGE: ottla demo [--remove] [--url URL] [--user NAME --password PASSWORD] [--command-config FILE]
+USAGE: ottla demo [--remove] [--url URL] [-b HOST:PORT] [--command-config FILE] [--user NAME]
 
 Makes sample orders flow through Connect, the schema registry, a windowed query and the lake of a
 running `ottla up`, with one slow consumer to look at.
 
   --remove               Removes all that the demo has made, and nothing else.
   --url URL              The node's HTTP listener; http://localhost:8080 unless it is given.
-  --command-config FILE  A file with ssl.truststore.* or basic.auth.user.info.",
+  --command-config FILE  Client properties, for TLS and the login; OTTLA_CONFIG by default.
+  --user NAME            Another login. It asks for the password.",
     run,
 };
 

@@ -5,7 +5,7 @@
 
 mod broker;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use ottla_client::Target;
 use ottla_client::balancer::Report;
 use ottla_node::config::{self, BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::{FirstVoters, FormatOptions};
-use ottla_process::create_default_folder;
+use ottla_process::private::{self, create_default_folder};
 
 use ottla_broker::remote::recovery::has_marker;
 
@@ -193,8 +193,8 @@ fn join(given: &mut GivenSettings, broker: &mut BrokerClient, path: &Path) -> Re
         .iter()
         .flat_map(|(key, setting)| [key, "=", &setting.value, "\n"])
         .collect();
-    let written = fs::create_dir_all(&config.metadata_log_dir)
-        .and_then(|()| File::create(path))
+    let written = private::create_folder(&config.metadata_log_dir)
+        .and_then(|()| private::create_file(path))
         .and_then(|mut file| {
             file.write_all(lines.as_bytes())
                 .and_then(|()| file.sync_all())

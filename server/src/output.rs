@@ -1,8 +1,9 @@
 //! The final output of a command, and its exit code.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use ottla_text::terminal::escape;
 use ottla_tools::{Exit, Output};
 
 /// Prints to standard output and returns success, also if the pipe is closed.
@@ -41,12 +42,21 @@ pub(crate) fn exit_code(code: i32) -> ExitCode {
 /// Prints a tool's output, and exits the process if standard output is closed.
 pub(crate) fn print(output: &Output) {
     let mut stdout = io::stdout().lock();
-    let written = stdout
-        .write_all(&output.records)
-        .and_then(|()| stdout.write_all(output.stdout.as_bytes()))
+    let written = write_shown(&mut stdout, &output.records)
+        .and_then(|()| write_shown(&mut stdout, output.stdout.as_bytes()))
         .and_then(|()| stdout.flush());
-    let _ = io::stderr().lock().write_all(output.stderr.as_bytes());
+    let _ = write_shown(&mut io::stderr().lock(), output.stderr.as_bytes());
     if written.is_err() {
         std::process::exit(0);
     }
+}
+
+/// Writes text as it is into a pipe, and with its control characters escaped to a terminal.
+fn write_shown(to: &mut (impl Write + IsTerminal), bytes: &[u8]) -> io::Result<()> {
+    if bytes.is_empty() || !to.is_terminal() {
+        return to.write_all(bytes);
+    }
+    let text = String::from_utf8_lossy(bytes);
+    let lines = Vec::from_iter(text.split('\n').map(escape));
+    to.write_all(lines.join("\n").as_bytes())
 }

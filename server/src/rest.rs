@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use clap::Args;
 use http::header::WWW_AUTHENTICATE;
@@ -12,6 +11,7 @@ use ottla_auth::Keys;
 use ottla_link::http_client::{Client, is_https};
 use ottla_link::links::wait;
 use ottla_link::tls::Connector;
+use ottla_service::login::{LoginOptions, kafka_authorization};
 use ottla_service::options::Overrides;
 use serde_json::Value;
 
@@ -20,10 +20,8 @@ use serde_json::Value;
 pub(crate) struct NodeOptions {
     #[arg(long, default_value = "http://localhost:8080")]
     url: String,
-    #[arg(long, requires = "password")]
-    user: Option<String>,
-    #[arg(long, requires = "user")]
-    password: Option<String>,
+    #[command(flatten)]
+    login: LoginOptions,
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,
     #[command(flatten)]
@@ -50,35 +48,31 @@ impl NodeOptions {
     pub(crate) fn client(self) -> Result<RestClient, String> {
         let Self {
             url,
-            user,
-            password,
+            login,
             command_config,
             overrides,
         } = self;
         let keys = overrides.read(Vec::from_iter(command_config), 1)?.keys;
-        let login = user
-            .zip(password)
-            .map(|(user, password)| format!("{user}:{password}"));
+        let login = login.authorization(&keys)?;
+        let login = login.or_else(|| kafka_authorization(&keys));
         let url = url.trim_end_matches('/').trim_end_matches("/console");
-        RestClient::new(url, "/console/api", &keys, login.as_deref())
+        RestClient::new(url, "/console/api", &keys, login)
     }
 }
 
 impl RestClient {
-    /// Creates a client with the TLS of `keys`. The login is `USER:PASSWORD`, or else their
-    /// `basic.auth.user.info`.
+    /// Creates a client with the TLS of `keys`. `login` is the `Authorization` header.
     pub(crate) fn new(
         url: &str,
         root: &'static str,
         keys: &Keys,
-        login: Option<&str>,
+        login: Option<String>,
     ) -> Result<Self, String> {
         let has_tls = is_https(url).map_err(|why| format!("--url: {why}"))?;
-        let login = login.or(keys.get("basic.auth.user.info"));
         Ok(Self {
             url: url.trim_end_matches('/').to_owned(),
             root,
-            authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
+            authorization: login,
             client: Client::direct(has_tls.then(|| Connector::nameless(keys)).transpose()?),
             keys: keys.clone(),
         })
@@ -198,7 +192,9 @@ impl RestClient {
             (401, _) if self.root.is_empty() => Err(format!(
                 "{url} asks for a login: give --command-config with basic.auth.user.info=USER:PASSWORD"
             )),
-            (401, _) => Err("the node asks for a login: give --user and --password".to_owned()),
+            (401, _) => Err(
+                "the node asks for a login: give --command-config FILE, or --user NAME".to_owned(),
+            ),
             (status, message) => Err(message.map_or_else(
                 || format!("{url} answers with HTTP {status}"),
                 str::to_owned,

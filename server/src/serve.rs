@@ -10,6 +10,7 @@ use ottla_link::providers;
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 use ottla_process::text;
 
+use crate::container::IN_CONTAINER;
 use crate::help::SERVERS;
 use crate::output::{print_failure, print_success};
 use crate::{data_folder, java_options};
@@ -178,6 +179,12 @@ impl GivenSettings {
             java_options::lay_beneath(&mut settings);
         } else if zookeeper::Connection::of(&settings).is_some() {
             zookeeper::check_connect(&settings)?;
+        }
+
+        // Docker publishes a container's ports only on request.
+        let has_file = self.file.is_some() || is_zookeeper;
+        if has_file && std::env::var_os(IN_CONTAINER).is_none() {
+            config::default_to_loopback(&mut settings, is_zookeeper);
         }
 
         let settings = if is_zookeeper {

@@ -167,7 +167,7 @@ async fn start_parts(
     {
         match event {
             Event::Placed(_) => {}
-            Event::Ready => starting -= 1,
+            Event::Ready(_) => starting -= 1,
             Event::PortBusy(address) => return Err(format!("{name}: {address} is taken")),
             Event::Exited(reason, _) => {
                 return Err(launcher.with_log_tail(name, &format!("it cannot start ({reason})")));

@@ -2,12 +2,13 @@
 //!
 //! One thread drives the tool; others serve its links, read standard input, and wait for Ctrl-C.
 
+mod lines;
 #[cfg(feature = "registry")]
 mod schemas;
 mod security;
 mod zookeeper;
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
@@ -29,10 +30,13 @@ use ottla_link::links::Links;
 use ottla_link::providers;
 use ottla_process::text;
 
+use self::lines::Lines;
 use crate::output::{end, exit_code, print};
 
 /// The most input lines that are read ahead of the delivered records.
 const LINES_AHEAD: usize = 10_000;
+/// A line of this length is always read, so that the producer can name its size.
+const LINE_BYTES_MIN: usize = 8 << 20;
 /// The unsent bytes above which a tool waits for its sockets. Only a producer with `acks=0` reaches
 /// it.
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
@@ -367,7 +371,8 @@ fn run_event_loop(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     };
     if tool.reads_input() {
         let events = events.clone();
-        std::thread::spawn(move || read_lines(&events, &tokens));
+        let request_bytes_max = tool.producer().map_or(0, |it| it.config().max_request_size);
+        std::thread::spawn(move || read_lines(&events, &tokens, request_bytes_max));
     }
 
     if tool.ends_by_interrupt() {
@@ -380,6 +385,7 @@ fn run_event_loop(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     let started = std::time::Instant::now();
     let mut event = Some(ToolEvent::Tick);
     let mut undelivered = 0_usize;
+    let is_terminal = io::stdout().is_terminal();
     if let Some(prompt) = prompt {
         print(&Output {
             stdout: prompt.to_owned(),
@@ -388,7 +394,10 @@ fn run_event_loop(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     }
 
     loop {
-        let mut output = Output::default();
+        let mut output = Output {
+            is_terminal,
+            ..Output::default()
+        };
         while let Some(current) = event.take() {
             undelivered += usize::from(matches!(current, ToolEvent::Line(_)));
             let prompts = if matches!(current, ToolEvent::Line(_)) {
@@ -457,28 +466,22 @@ fn next(inbox: &Receiver<Event>, deadline: Option<Instant>, now: Instant) -> Too
 
 /// Sends each line of standard input to `events`. For back-pressure, it first puts a token into the
 /// bounded channel `tokens`, which blocks while too many lines are unhandled.
-fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>) {
-    let mut input = io::stdin().lock();
-    let mut read = Vec::new();
-    while matches!(input.read_until(b'\n', &mut read), Ok(1..)) {
-        for line in lines(&read) {
-            let line = bytes::Bytes::copy_from_slice(line);
-            if tokens.send(()).is_err() || events.send(Event(ToolEvent::Line(line))).is_err() {
-                return;
-            }
+fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>, request_bytes_max: usize) {
+    // A line of JSON is longer than its record of Avro.
+    let bytes_max = request_bytes_max.saturating_mul(4).max(LINE_BYTES_MIN);
+    for (number, line) in (1_u64..).zip(Lines::new(io::stdin().lock(), bytes_max)) {
+        let Some(line) = line else {
+            eprintln!(
+                "ERROR Error when sending line {number}: org.apache.kafka.common.errors.RecordTooLargeException: \
+                 It has more than {bytes_max} bytes, and max.request.size is {request_bytes_max}."
+            );
+            continue;
+        };
+        if tokens.send(()).is_err() || events.send(Event(ToolEvent::Line(line.into()))).is_err() {
+            return;
         }
-        read.clear();
     }
     let _ = events.send(Event(ToolEvent::EndOfInput));
-}
-
-/// Splits input that was read up to a `\n`, or to the end of the input, into lines without their
-/// endings. There can be several, since a lone `\r` also ends a line.
-fn lines(read: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let read = read.strip_suffix(b"\n").unwrap_or(read);
-    read.strip_suffix(b"\r")
-        .unwrap_or(read)
-        .split(|byte| *byte == b'\r')
 }
 
 #[cfg(test)]
@@ -488,20 +491,6 @@ mod tests {
     #[test]
     fn tools_go_by_their_scripts_names() {
         assert!(is_tool("kafka-topics") && is_tool("kafka-topics.sh") && !is_tool("server"));
-    }
-
-    #[test]
-    fn lines_end_as_in_java() {
-        let of = |read: &'static str| -> Vec<&str> {
-            lines(read.as_bytes())
-                .map(|line| std::str::from_utf8(line).expect("text"))
-                .collect()
-        };
-        assert_eq!(of("a\n"), ["a"]);
-        assert_eq!(of("a\r\n"), ["a"]);
-        assert_eq!(of("a\rb\r"), ["a", "b"]);
-        assert_eq!(of("\n"), [""]);
-        assert_eq!(of("a\r\r\n"), ["a", ""]);
     }
 
     #[test]

@@ -96,7 +96,11 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
              --override {name}.listeners=http://127.0.0.1:PORT."
         ),
         Event::Placed(url) => console.add_started(name, &url),
-        Event::Unbuilt | Event::Ready => {
+        Event::Ready((addresses, has_logins)) => {
+            console.add_bound(name, &addresses, has_logins);
+            hold.take();
+        }
+        Event::Unbuilt => {
             hold.take();
         }
         Event::Late => {

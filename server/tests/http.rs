@@ -220,7 +220,6 @@ async fn origins() {
     for (host, origin) in [
         ("localhost:8080", None),
         ("localhost:8080", Some("http://localhost:8080")),
-        ("localhost:8080", Some("http://127.0.0.1:3000")),
         ("kafka.example", Some("https://kafka.example")),
     ] {
         assert!(
@@ -232,6 +231,7 @@ async fn origins() {
     for (host, origin) in [
         ("localhost:8080", "http://evil.example"),
         ("localhost:8080", "null"),
+        ("localhost:8080", "http://localhost:3000"),
         ("localhost:8080", "http://localhost.evil.example"),
         ("kafka.example", "http://localhost:8080"),
         ("kafka.example", "http://kafka.example:81"),

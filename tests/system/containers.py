@@ -4,11 +4,11 @@ It needs root, and a network of its own for the fixed ports. Docker and the modu
 """
 
 import re
-import shutil
 import socket
 import unittest
 
 from harness import CLUSTER, DEPLOY, OTTLA, folder, has, lacks, produce, until
+from machines import assemble_image, in_container
 
 SCRIPTS = "/etc/confluent/docker"
 RUNNING, STARTED = "Transitioning from RECOVERY to RUNNING", "[KafkaServer id=1] started"
@@ -50,39 +50,12 @@ class Containers(unittest.TestCase):
         self.place = self.enterContext(folder())
         self.root = self.place.path / "root"
         self.place.run("ip", "link", "set", "lo", "up")
-        # Only the binary of `dist` is static.
-        for library in re.findall(r"/(\S+)", self.place.run("sh", "-c", 'ldd "$0" || true', OTTLA)):
-            (self.root / library).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(f"/{library}", self.root / library)
-        self.place.run(f"{DEPLOY}/image/assemble.sh", "root", OTTLA, "/bin/bash-static", "/bin/busybox")
-        # Docker adds these.
-        (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
-        self.place.run("cp", "-a", "/dev/null", "/dev/urandom", "root/dev")
-
-    def inside(self, variables: dict[str, str], line: str) -> list[str]:
-        isolated = [
-            "unshare",
-            "--pid",
-            "--kill-child",
-            "--mount-proc=root/proc",
-            "sh",
-            "-c",
-            '"$@"; exit',
-            "sh",
-        ]
-        environment = [
-            "/bin/env",
-            "-i",
-            "PATH=/opt/kafka/bin:/usr/bin:/bin",
-            *map("=".join, variables.items()),
-        ]
-        command = ["ottla", "entrypoint", "sh", "-c", f"cd /opt/kafka; {line}"]
-        return [*isolated, "chroot", "--userspec=1000:1000", "root", *environment, *command]
+        assemble_image(self.place)
 
     def check(self, variables: dict[str, str], starter: str, awaited: str, *steps: str) -> None:
         shell, script = starter.split()
         waiting = f"until [ -f {script} ]; do sleep 0.1; done; {shell} -e {script}"
-        process = self.place.start(*self.inside(variables, waiting))
+        process = self.place.start(*in_container(variables, waiting))
         advertised = (
             "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9093,BROKER://$(hostname -i):9092"
         )
@@ -93,10 +66,10 @@ class Containers(unittest.TestCase):
         lacks(self.place.log(), "not found", "denied")
         produce({"bootstrap.servers": "localhost:9093"}, "t", ["coffee"])
         has(self.tool("console-consumer --topic t --from-beginning --max-messages 1"), "coffee")
-        self.place.run(*self.inside({}, "wget -q -O /dev/null http://127.0.0.1:8080/ready"))
+        self.place.run(*in_container({}, "wget -q -O /dev/null http://127.0.0.1:8080/ready"))
 
     def tool(self, line: str) -> str:
-        return self.place.run(*self.inside({}, f"kafka-{line} --bootstrap-server localhost:9092"))
+        return self.place.run(*in_container({}, f"kafka-{line} --bootstrap-server localhost:9092"))
 
     def test_java(self) -> None:
         self.check(KRAFT, "bash /tmp/start.sh", RUNNING, "/etc/kafka/docker/run")

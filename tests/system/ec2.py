@@ -17,6 +17,7 @@ import boto3
 import requests
 from harness import DEPLOY, OTTLA, PATIENCE_S, Folder, folder, has, lacks, until
 from kazoo.client import KazooClient
+from machines import AWS, Machine, new_disk
 from open_ports import use_all_services
 
 TOFU = Path(os.environ["OTTLA_TOFU"])
@@ -54,54 +55,6 @@ assert [name for _, name in socket.if_nameindex() if name.startswith(("eth", "en
 )
 
 
-class Machine:
-    """This system's files under a scratch layer, with the disk and a user data's commands."""
-
-    def __init__(self, place: Folder, device: str, script: str, binary: str, *network: str) -> None:
-        self.place, base = place, place.path / f"machine-{len(place.processes)}"
-        self.root, self.data = base / "root", base / "root/var/lib/ottla"
-        disk = "".join(re.findall(r"volume='vol-(\w+)'", script))
-        place.run(
-            "bash",
-            "-ec",
-            f"""
-            mkdir {base}; mount -t tmpfs none {base}; cd {base}; mkdir root upper work
-            mount -t overlay none -o lowerdir=/,upperdir=upper,workdir=work root; cd root
-            mount -t proc none proc; mount -t tmpfs none dev; mkdir -p dev/disk/by-id etc/systemd/system
-            cp -a /dev/null /dev/urandom dev; cp -a {device} dev/nvme1n1; cp {binary} srv/ottla
-            ln -s /dev/nvme1n1 dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol{disk}
-            printf '#!/bin/sh\\necho "$@" >> /systemctl\\n' > usr/local/sbin/systemctl
-            touch {place.path}/parameter parameter; mount --bind {place.path}/parameter parameter
-            echo 'case $2 in put-*) cat > /parameter;; *) cat /parameter;; esac' > usr/local/sbin/aws
-            chmod +x usr/local/sbin/*
-            ln -s /bin/true usr/local/sbin/apt-get""",
-        )
-        place.run(
-            "chroot",
-            str(self.root),
-            "env",
-            "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin",
-            "bash",
-            "-c",
-            script,
-        )
-        self.processes = []
-        for name in (self.root / "systemctl").read_text().replace("enable --now", "").split():
-            unit = dict(
-                re.findall(r"(\w+)=(.*)", (self.root / f"etc/systemd/system/{name}.service").read_text())
-            )
-            user = f"--userspec={unit['User']}"
-            command = ["chroot", user, str(self.root), *unit["ExecStart"].split()]
-            self.processes.append(place.start(*network, *command))
-        until("the node is ready", lambda: requests.get("http://127.0.0.1:8080/ready", timeout=PATIENCE_S).ok)
-
-    def terminate(self) -> None:
-        for process in reversed(self.processes):
-            process.terminate()
-            process.wait(PATIENCE_S)
-        self.place.run("umount", "--recursive", str(self.root.parent))
-
-
 class Ec2(unittest.TestCase):
     def setUp(self) -> None:
         self.place = place = self.enterContext(folder())
@@ -119,13 +72,9 @@ class Ec2(unittest.TestCase):
             f'binary_url = "file:///srv/ottla"\nclients = ["{CLIENT}/32"]\n'
         )
         # The parameter's first value, as in main.tf.
-        (place.path / "parameter").write_text("none")
-        self.device = self.disk("disk")
-
-    def disk(self, name: str) -> str:
-        device = self.place.run("sh", "-c", f"truncate -s 2G {name} && losetup --find --show {name}").strip()
-        self.addCleanup(self.place.run, "losetup", "--detach", device)
-        return str(device)
+        (place.path / "parameters").mkdir()
+        (place.path / "parameters/authority").write_text("none")
+        self.device = self.enterContext(new_disk(place, "disk"))
 
     def test_a_new_deployment_keeps_its_disk(self) -> None:
         self.use(None)
@@ -183,7 +132,8 @@ class Ec2(unittest.TestCase):
         self.assertEqual(self.deleted("-var=nodes=3"), set())
         host = self.values["aws_eip.further"]["public_ip"]
         network = self.network(host)
-        Machine(self.place, self.disk("2"), self.values["aws_instance.further"]["user_data"], OTTLA, *network)
+        disk = self.enterContext(new_disk(self.place, "2"))
+        Machine(self.place, disk, self.values["aws_instance.further"]["user_data"], OTTLA, *network)
         login = [f"--bootstrap-server={host}:9092", f"--command-config={machine.data}/client.properties"]
         has(run(OTTLA, "status", "--wait", *login), f"{host}:9092")
         has(run(OTTLA, "remove", "1", *login), "is removed")
@@ -224,9 +174,10 @@ class Ec2(unittest.TestCase):
         self.addCleanup(self.place.run, "nft", "delete table ip ec2")
 
     def save(self, machine: Machine, output: str, file: str) -> None:
-        """Runs the command in one of Terraform's outputs, which reads the serial console."""
-        aws = f"aws() {{ cat {machine.root}/dev/console; }}"
-        self.place.run("sh", "-c", f"{aws}; {self.outputs[output]} > {file}")
+        """Runs the command in one of Terraform's outputs, which reads the Parameter Store."""
+        self.place.run("sh", "-c", f"aws() {{ {AWS}; }}; {self.outputs[output]} > {file}")
+        password = (machine.data / "certs/admin.password").read_text().strip()
+        lacks((machine.root / "dev/console").read_text(), password)
 
     def publish_image(self) -> None:
         self.ssm.put_parameter(

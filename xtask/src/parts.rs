@@ -94,6 +94,13 @@ pub const GATE: &[Phase] = &[
         operations::gate,
     ),
     in_python(
+        "access",
+        180,
+        "the ports and files that each start opens, and what callers may do",
+        &[CURL, IP, PYTHON, STATIC_SHELLS, UTIL_LINUX],
+        operations::access,
+    ),
+    in_python(
         "tiered",
         300,
         "tiered storage, damage, stalled disks, recovery and the journal",
@@ -116,7 +123,7 @@ pub const GATE: &[Phase] = &[
     ),
     in_python(
         "copies",
-        150,
+        400,
         "copies by Connect equal their sources",
         OF_COPIES,
         operations::copies,

@@ -25,5 +25,7 @@ pub use self::user::User;
 
 /// The start of an HTTP response that names a missing ACL. The console reads the ACL behind it.
 pub const NEEDS_PERMISSION: &str = "this needs the permission ";
+/// The words between that ACL and the command that grants it.
+pub const GRANTED_BY: &str = ". An administrator grants it by: ";
 /// The `WWW-Authenticate` of Ottla's servers, whose users are those of Kafka.
 pub const CHALLENGE: &str = r#"Basic realm="Ottla", charset="UTF-8""#;

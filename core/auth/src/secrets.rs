@@ -1,4 +1,4 @@
-//! The keys and values that are secret, for Connect's worker, the console and SQL's prompt.
+//! The keys, values and topics that are secret, for Connect's worker, the console and SQL's prompt.
 
 use std::ops::Range;
 
@@ -241,9 +241,45 @@ fn url_password_range(rest: &str) -> Option<Range<usize>> {
     (!may_be_port || has_host_behind).then_some(start..end)
 }
 
+/// Tells whether a topic holds a service's secrets: the configurations of connectors, or SQL's
+/// commands. No pattern selects such a topic, only its name. `exists` looks up other topics, since
+/// Connect's may be named after any group.
+pub fn is_topic_of_secrets(topic: &str, exists: impl Fn(&str) -> bool) -> bool {
+    let lower = topic.to_ascii_lowercase();
+    let words = Vec::from_iter(lower.split(['-', '_', '.']));
+    let is_of_connect = words.contains(&"connect")
+        && words
+            .iter()
+            .any(|word| ["config", "configs"].contains(word));
+    let is_of_group = topic.strip_suffix("configs").is_some_and(|group| {
+        exists(&format!("{group}offsets")) && exists(&format!("{group}status"))
+    });
+    let is_of_sql = topic.contains("_ottla-sql-") && topic.ends_with("_commands")
+        || topic.contains("_confluent-ksql-") && topic.ends_with("_command_topic");
+    is_of_connect || is_of_group || is_of_sql || topic.contains("mm2-configs.")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_topics_of_secrets_are_known_by_their_usual_names() {
+        let exists = |topic: &str| ["etl-offsets", "etl-status", "app-status"].contains(&topic);
+        let secret = "connect-configs docker-connect-configs my_connect_configs connect-cluster-configs \
+            seoul.connect-configs etl-configs mm2-configs.a.internal _ottla-sql-default__commands";
+        for topic in secret.split(' ') {
+            assert!(is_topic_of_secrets(topic, exists), "{topic}");
+        }
+        for topic in [
+            "_schemas",
+            "app-configs",
+            "connection-configs",
+            "connect-offsets",
+        ] {
+            assert!(!is_topic_of_secrets(topic, exists), "{topic}");
+        }
+    }
 
     #[test]
     fn a_key_is_secret_by_its_words() {

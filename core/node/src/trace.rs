@@ -125,6 +125,12 @@ pub enum TraceEvent {
     ZnodeSetAside { from: String, to: String },
     /// A log directory or partition serves, though it may have had more records.
     RecordsMayBeMissing { path: String, reason: String },
+    /// A group's records exceed `max.message.bytes` of `__consumer_offsets`.
+    GroupTooLarge {
+        group: String,
+        bytes: usize,
+        bytes_max: i32,
+    },
 }
 
 /// A buffer in which a state machine records trace events for its driver. Faults are always kept.

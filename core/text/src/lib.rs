@@ -1,4 +1,4 @@
-//! Users' text: its encoding, Java's properties and numbers, CSV, and misspelt names.
+//! Users' text: its encoding, Java's properties and numbers, CSV, misspelt names, and escapes.
 
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
@@ -8,5 +8,6 @@ pub mod encoding;
 mod numbers;
 pub mod properties;
 pub mod spelling;
+pub mod terminal;
 
 pub use self::numbers::java_decimal;

@@ -342,7 +342,7 @@ fn decode_acls(replies: &[Reply]) -> Result<SmallMap<Pattern, Vec<Entry>>, Refus
 fn format_entries<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     entries
         .into_iter()
-        .map(|entry| format!("\t{entry}\n"))
+        .map(|entry| format!("\t{}\n", crate::table::name(entry)))
         .collect()
 }
 
@@ -392,6 +392,7 @@ impl Steps for List {
                     |entry: &&Entry| principal.is_none_or(|wanted| *entry.principal == **wanted);
                 let lines = format_entries(entries.iter().filter(is_meant));
                 if !lines.is_empty() {
+                    let pattern = crate::table::name(pattern);
                     text.push_str(&format!(
                         "Current ACLs for resource `{pattern}`:\n{lines}\n"
                     ));

@@ -39,7 +39,7 @@ static COMMON: [OptionSpec; 3] = [
     value(
         "bootstrap-server",
         "host:port",
-        "A broker of the cluster. (default: localhost:9092)",
+        "A broker of the cluster; -b for short. (default: localhost:9092)",
     ),
     value(
         "command-config",
@@ -115,13 +115,14 @@ pub(crate) fn start(
         let is_value = named.last().is_some_and(|argument| {
             [
                 "--bootstrap-server",
+                "-b",
                 "--command-config",
                 "--broker-id",
                 "--output",
             ]
             .contains(&&**argument)
         });
-        if is_value || argument.starts_with("--") {
+        if is_value || argument.starts_with("--") || argument == "-b" {
             named.push(argument.clone());
         } else {
             words.push(&**argument);

@@ -213,9 +213,8 @@ impl Steps for Groups {
             "GROUP", "TYPE", "PROTOCOL"
         ));
         for [group, kind, protocol] in rows {
-            out.push_str(&format!(
-                "{group:<width$} {kind:<width$} {protocol:<width$} \n"
-            ));
+            let row = format!("{group:<width$} {kind:<width$} {protocol:<width$} ");
+            out.push_str(&(crate::table::name(row) + "\n"));
         }
         Ok(Next::Exit(0))
     }

@@ -130,6 +130,8 @@ pub struct Output {
     pub stdout: String,
     /// For standard error, line ends included.
     pub stderr: String,
+    /// Whether standard output is a terminal, on which a line break within a name is escaped.
+    pub is_terminal: bool,
 }
 
 impl Output {
@@ -353,7 +355,21 @@ impl Tool {
 
     /// Handles one event. The first event of a new tool must be a `Tick`.
     pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        let starts = [cx.output.stdout.len(), cx.output.stderr.len()];
         each!(self, tool => tool.handle(cx, event));
+
+        let shown = if cx.output.is_terminal { "\\n" } else { "\n" };
+        for (text, start) in [&mut cx.output.stdout, &mut cx.output.stderr]
+            .into_iter()
+            .zip(starts)
+        {
+            if text
+                .get(start..)
+                .is_some_and(|new| new.contains(table::BREAK_IN_NAME))
+            {
+                *text = text.replace(table::BREAK_IN_NAME, shown);
+            }
+        }
     }
 
     /// Returns the time at which the tool needs its next `Tick`.

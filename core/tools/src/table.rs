@@ -1,5 +1,16 @@
 //! Columns of text.
 
+use std::fmt::Display;
+
+/// A line break within a name. [`Tool::handle`](crate::Tool::handle) escapes it for a terminal, and
+/// restores it for a pipe. The mark is a code point that Unicode reserves for such internal use.
+pub(crate) const BREAK_IN_NAME: &str = "\u{fdd0}\n";
+
+/// Formats a name that a client has chosen, so that its line breaks differ from the tool's own.
+pub(crate) fn name(text: impl Display) -> String {
+    text.to_string().replace('\n', BREAK_IN_NAME)
+}
+
 /// The width rule of a column in a tool's text table: fitted to its cells, fixed, or unpadded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Column {
@@ -32,7 +43,7 @@ pub(crate) fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
         let cells: Vec<String> = row
             .iter()
             .zip(&widths)
-            .map(|(cell, width)| format!("{cell:<width$}"))
+            .map(|(cell, width)| name(format_args!("{cell:<width$}")))
             .collect();
         text.push_str(&cells.join(" "));
         text.push('\n');
@@ -100,7 +111,7 @@ pub(crate) fn tabbed(rows: &[Vec<String>]) -> String {
         let cells = row
             .iter()
             .zip(&widths)
-            .map(|(cell, width)| format!("{cell:<width$}\t"));
+            .map(|(cell, width)| name(format_args!("{cell:<width$}\t")));
         cells.chain(["\n".to_owned()]).collect()
     };
     rows.iter().map(line).collect()

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_auth::jaas::{self, Module};
 use ottla_auth::login::Credentials;
 use ottla_auth::{Keys, Mechanism, oauth};
@@ -96,6 +97,20 @@ impl Source {
             Self::Missing(sentence) => Err(TokenError::permanent(sentence)),
         }
     }
+}
+
+/// Returns the value of the HTTP header `Authorization` that presents these credentials.
+pub fn authorization(credentials: &Credentials) -> String {
+    match credentials.mechanism {
+        Mechanism::OAuthBearer => format!("Bearer {}", credentials.secret),
+        _ => basic_authorization(&credentials.name, &credentials.secret),
+    }
+}
+
+/// Returns the value of that header for a user and a password.
+pub fn basic_authorization(user: &str, password: &str) -> String {
+    let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
+    format!("Basic {login}")
 }
 
 /// Builds `OAUTHBEARER` credentials from a token.

@@ -1,17 +1,17 @@
-//! The clocks, randomness, signals, warnings and data folder of a native process.
+//! The clocks, randomness, signals, warnings and files of a native process.
 
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
 
 pub mod panics;
+pub mod private;
 pub mod tasks;
 pub mod text;
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::path::Path;
+use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
-use std::{fs, io};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ottla_base::rng::Rng;
@@ -117,14 +117,4 @@ fn should_log_warning(sentence: &str) -> bool {
         said.push((sentence.to_owned(), Instant::now()));
     }
     is_news
-}
-
-/// Creates a default data folder, which ignores itself in Git: it may lie in a project's checkout.
-/// A folder that exists stays as it is.
-pub fn create_default_folder(path: &Path) -> io::Result<()> {
-    if path.exists() {
-        return Ok(());
-    }
-    fs::create_dir_all(path)?;
-    fs::write(path.join(".gitignore"), "*\n")
 }

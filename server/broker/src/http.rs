@@ -198,7 +198,7 @@ async fn kafka(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if is_forbidden_origin(&web, pass.as_ref(), &headers) {
+    if !hosts::is_same_origin(&headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
 
@@ -281,7 +281,7 @@ async fn events(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if is_forbidden_origin(&web, pass.as_ref(), &headers) {
+    if !hosts::is_same_origin(&headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
 
@@ -294,13 +294,6 @@ async fn events(
             )
         })
         .into_response()
-}
-
-/// Tells whether a WebSocket request must be refused because of its `Origin` header. If `pass`
-/// shows that the node requires a login, only same-origin pages are allowed.
-fn is_forbidden_origin(web: &Web, pass: Option<&AdmittedClient>, headers: &HeaderMap) -> bool {
-    !hosts::allows_origin(headers, &web.own_names)
-        || pass.is_some_and(AdmittedClient::is_required) && !hosts::is_same_origin(headers)
 }
 
 /// Rejects a request whose host name is not one of this server's.

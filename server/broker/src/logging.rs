@@ -1,7 +1,6 @@
 //! Logging to standard error, with the loggers of `broker::loggers`, whose levels can be changed
 //! while the node runs.
 
-use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -34,12 +33,9 @@ pub fn start(level: Option<&str>) -> Result<(), String> {
     let levels =
         Levels::parse(&directives).map_err(|error| format!("--log {directives}: {error}"))?;
     let (filter, handle) = reload::Layer::new(log_filter(&levels));
-    let log = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal());
     let started = tracing_subscriber::registry()
         .with(filter)
-        .with(log)
+        .with(ottla_http::logging::to_stderr())
         .try_init();
     started.map_err(|error| error.to_string())?;
 
@@ -134,6 +130,16 @@ pub fn happened(event: &TraceEvent) {
             target: "kafka.log",
             "{partition}: the metadata does not know this replica, or it was there twice; its directory is {path} now"
         ),
+        TraceEvent::GroupTooLarge {
+            group,
+            bytes,
+            bytes_max,
+        } => warn_once(&format!(
+            "the group {group} cannot be stored, so its members get errors: it needs {bytes} bytes, and \
+             max.message.bytes of __consumer_offsets is {bytes_max}. Raise that by: ottla kafka-configs \
+             --alter --topic __consumer_offsets --add-config max.message.bytes={}",
+            bytes.saturating_mul(2).next_power_of_two()
+        )),
         TraceEvent::RecordsMayBeMissing { path, reason } => {
             tracing::warn!(target: "kafka.log", "{path} may lack records: {reason}");
         }

@@ -6,10 +6,10 @@ pub mod joining;
 pub mod membership;
 mod network;
 pub mod recovery;
+mod summary;
 pub mod znodes;
 
 use std::any::Any;
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use crate::driver::dispatcher::Dispatcher;
 use crate::driver::{Clock, Driver, Surroundings, disks, metrics};
 use crate::http::parts::Parts;
 use crate::http::visitors::Visitors;
-use crate::http::{self, Web, page};
+use crate::http::{self, Web};
 use crate::listeners::kafka::{KafkaListener, Limits, Stops};
 use crate::listeners::zookeeper;
 use crate::memory::Memory;
@@ -258,7 +258,8 @@ async fn run_node(
 
     let announcement = async {
         console.parts.starting.closed().await;
-        print_startup_summary(&config, &addresses, &pages, &console.parts, started);
+        let ports = warning::reaches(&config, &security.settings(), &ports);
+        summary::print(&config, &addresses, &pages, &console.parts, &ports, started);
         std::future::pending().await
     };
     let signal = tokio::select! {
@@ -530,76 +531,6 @@ fn web_state(
         dispatcher,
         memory: Arc::clone(memory),
     }
-}
-
-/// Prints the node's version, addresses, log directories and startup time. `kafka` holds the
-/// listeners' addresses, `pages` the web UI's URLs, and `parts` the bundled services.
-fn print_startup_summary(
-    config: &BrokerConfig,
-    kafka: &[String],
-    pages: &[String],
-    parts: &Parts,
-    started: Instant,
-) {
-    let mut block = format!("Ottla {}, node {}\n", crate::version(), config.node_id);
-    let mut line = |name: &str, values: &[String]| {
-        if !values.is_empty() {
-            block.push_str(&format!("  {name:<10}{}\n", values.join("  ")));
-        }
-    };
-    let (zookeeper, kafka): (Vec<String>, _) = kafka
-        .iter()
-        .cloned()
-        .partition(|address| address.starts_with(zookeeper::LISTENER));
-    line("kafka", &kafka);
-    line("zookeeper", &zookeeper);
-
-    let mut addresses = pages.to_vec();
-    if !addresses.is_empty() && !page::is_there() {
-        addresses.push(format!("({})", page::MISSING));
-    }
-    line("page", &addresses);
-
-    if page::is_there() && config.process_roles.broker {
-        line(
-            "console",
-            &pages
-                .iter()
-                .map(|page| format!("{page}console/"))
-                .collect::<Vec<_>>(),
-        );
-    }
-
-    if page::has_manual() {
-        line(
-            "manual",
-            &pages
-                .iter()
-                .map(|page| format!("{page}docs/"))
-                .collect::<Vec<_>>(),
-        );
-    }
-
-    parts
-        .started()
-        .for_each(|(name, url)| line(name, std::slice::from_ref(url)));
-    line("data", &config.log_dirs);
-    line(
-        "ready",
-        &[format!("after {} ms", started.elapsed().as_millis())],
-    );
-
-    // Scripts and Testcontainers wait for these words of Apache Kafka.
-    if config.process_roles.broker {
-        tracing::info!(target: "kafka.server", "[KafkaServer id={}] started. Transitioning from RECOVERY to RUNNING.", config.node_id);
-    }
-    block.push_str(&format!(
-        "[KafkaRaftServer nodeId={}] Kafka Server started\n",
-        config.node_id
-    ));
-
-    // Ignore a closed pipe.
-    let _ = std::io::stdout().write_all(block.as_bytes());
 }
 
 /// The listeners for SIGTERM and SIGINT, which shut the server down.

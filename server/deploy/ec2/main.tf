@@ -4,8 +4,7 @@
 #   terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]' -var 'console_clients=["203.0.113.7/32"]'
 #   terraform output -raw client_properties | sh > client.properties
 #
-# The machine writes that file, with the password of the user admin, to its serial console. Any user who may read
-# consoles in the AWS account is therefore a super user.
+# The machine puts that file, with the password of the user admin, into the Parameter Store.
 
 terraform {
   required_version = ">= 1.5"
@@ -88,6 +87,7 @@ locals {
   # Versions 5 and 6 of the provider have different names for the region.
   region         = split(":", data.aws_ssm_parameter.debian.arn)[3]
   serial_console = "aws ec2 get-console-output --region ${local.region} --latest --output text --instance-id ${aws_instance.ottla.id}"
+  client_file    = "aws ssm get-parameter --region ${local.region} --with-decryption --query Parameter.Value --output text --name ${aws_ssm_parameter.client.name}"
 }
 
 resource "aws_security_group" "ottla" {
@@ -130,19 +130,54 @@ resource "aws_ebs_volume" "topics" {
   }
 }
 
+resource "aws_ssm_parameter" "client" {
+  name  = "/ottla/${aws_ebs_volume.topics.id}-client"
+  type  = "SecureString"
+  value = "none"
+
+  lifecycle {
+    ignore_changes = [value]
+  }
+}
+
+resource "aws_iam_role" "node" {
+  name_prefix = "ottla-"
+  assume_role_policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
+  })
+}
+
+resource "aws_iam_role_policy" "node" {
+  role = aws_iam_role.node.name
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = concat(
+      [{ Effect = "Allow", Action = ["ssm:PutParameter"], Resource = aws_ssm_parameter.client.arn }],
+      [for it in aws_ssm_parameter.authority : { Effect = "Allow", Action = ["ssm:GetParameter", "ssm:PutParameter"], Resource = it.arn }],
+    )
+  })
+}
+
+resource "aws_iam_instance_profile" "node" {
+  name_prefix = "ottla-"
+  role        = aws_iam_role_policy.node.role
+}
+
 resource "aws_instance" "ottla" {
   ami                    = data.aws_ssm_parameter.debian.value
   availability_zone      = aws_ebs_volume.topics.availability_zone
   instance_type          = var.instance_type
   key_name               = var.key_name
   vpc_security_group_ids = [aws_security_group.ottla.id]
-  iam_instance_profile   = one(aws_iam_instance_profile.node[*].name)
+  iam_instance_profile   = aws_iam_instance_profile.node.name
   # A machine runs its user data only once.
   user_data_replace_on_change = true
   user_data = templatefile("${path.module}/user-data.sh", {
     binary_url = var.binary_url
     address    = local.address
     volume_id  = aws_ebs_volume.topics.id
+    client     = aws_ssm_parameter.client.arn
     node_id    = 1
     join       = local.join
     secret     = local.secret
@@ -189,16 +224,16 @@ output "console" {
 
 output "client_properties" {
   description = "A command that prints the file of the user admin, once the machine has started."
-  value       = "${local.serial_console} | tr -d '\\r' | sed -n '${local.closed_urls}s/.*client.properties| //p'"
+  value       = "${local.client_file} | sed -n '${local.closed_urls}/=/p'"
 }
 
 output "ca_certificate" {
   description = "A command that prints the authority's certificate, for browsers and other clients of port 8443."
-  value       = "${local.serial_console} | tr -d '\\r' | sed -n 's/.*client.properties| ssl.truststore.certificates=//p' | tail -n 1 | awk '{ gsub(/\\\\n/, \"\\n\"); print }'"
+  value       = "${local.client_file} | sed -n 's/^ssl.truststore.certificates=//p' | awk '{ gsub(/\\\\n/, \"\\n\"); print }'"
 }
 
 output "credentials" {
-  description = "A command that prints the whole serial console, with the authority's certificate."
+  description = "A command that prints the serial console, with the log of the first start and the authority's certificate."
   value       = local.serial_console
 }
 
@@ -247,30 +282,6 @@ resource "aws_ssm_parameter" "authority" {
   }
 }
 
-resource "aws_iam_role" "node" {
-  count       = local.shared
-  name_prefix = "ottla-"
-  assume_role_policy = jsonencode({
-    Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
-  })
-}
-
-resource "aws_iam_role_policy" "node" {
-  count = local.shared
-  role  = aws_iam_role.node[0].name
-  policy = jsonencode({
-    Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = ["ssm:GetParameter", "ssm:PutParameter"], Resource = local.secret }]
-  })
-}
-
-resource "aws_iam_instance_profile" "node" {
-  count       = local.shared
-  name_prefix = "ottla-"
-  role        = aws_iam_role_policy.node[0].role
-}
-
 resource "aws_ebs_volume" "further" {
   count             = local.further
   availability_zone = aws_ebs_volume.topics.availability_zone
@@ -287,12 +298,13 @@ resource "aws_instance" "further" {
   instance_type               = var.instance_type
   key_name                    = var.key_name
   vpc_security_group_ids      = [aws_security_group.ottla.id]
-  iam_instance_profile        = aws_iam_instance_profile.node[0].name
+  iam_instance_profile        = aws_iam_instance_profile.node.name
   user_data_replace_on_change = true
   user_data = templatefile("${path.module}/user-data.sh", {
     binary_url = var.binary_url
     address    = aws_eip.further[count.index].public_ip
     volume_id  = aws_ebs_volume.further[count.index].id
+    client     = ""
     node_id    = count.index + 2
     join       = local.join
     secret     = local.secret

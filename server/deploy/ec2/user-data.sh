@@ -6,6 +6,10 @@ url='${binary_url}' host='${address}' volume='${volume_id}'
 # These matter only in a cluster, where the secret is the ARN of a parameter.
 # shellcheck disable=SC2016
 id='${node_id}' join='${join}' secret='${secret}' replicas='${replicas}'
+# The ARN of the parameter that gets client.properties.
+# shellcheck disable=SC2016
+client='${client}'
+[[ $client = arn:* ]] || client=''
 [[ $secret = arn:* ]] || id=1 secret='' replicas=1
 in_sync=$((replicas / 2 + 1))
 set -euo pipefail
@@ -65,13 +69,17 @@ umask 077
 touch "$data/local.properties"
 mkdir -p "$data/files"
 
-# The first node of a cluster hands its authority and its password to the others.
+# Runs a command of the Parameter Store, on the parameter whose ARN comes first.
 parameter() {
-  aws ssm "$@" --region "$(cut -d: -f4 <<< "$secret")" --name "/$(cut -d/ -f2- <<< "$secret")"
+  local arn=$1
+  shift
+  aws ssm "$@" --region "$(cut -d: -f4 <<< "$arn")" --name "/$(cut -d/ -f2- <<< "$arn")"
 }
-[ -z "$secret" ] || command -v aws || { apt-get update && apt-get install -y --no-install-recommends awscli; }
+[ -z "$secret$client" ] || command -v aws || { apt-get update && apt-get install -y --no-install-recommends awscli; }
+
+# The first node of a cluster hands its authority and its password to the others.
 until [ -z "$secret" ] || [ -s "$certs/admin.password" ]; do
-  shared=$(parameter get-parameter --with-decryption --query Parameter.Value --output text) || shared=
+  shared=$(parameter "$secret" get-parameter --with-decryption --query Parameter.Value --output text) || shared=
   case $id,$shared in
     1,none) break ;;
     *,none | *,) sleep 5 ;;
@@ -83,7 +91,7 @@ done
 security=$(ottla certs "$certs" --host "$host" | grep -v '^#\|listeners=')
 while [ -n "$secret" ] && [ -z "$join" ]; do
   tar -czC "$data" certs/{ca.pem,ottla-ca.key,admin.password} | base64 |
-    parameter put-parameter --overwrite --type SecureString --value file:///dev/stdin && break
+    parameter "$secret" put-parameter --overwrite --type SecureString --value file:///dev/stdin && break
   sleep 5
 done
 
@@ -160,4 +168,10 @@ if [ -n "$controller" ]; then
   systemctl enable --now ottla-controller
 fi
 systemctl enable --now ottla
-{ cat "$certs/ca.pem"; sed 's/^/client.properties| /' "$data/client.properties"; } > /dev/console
+
+# Whoever may read the serial console gets the authority's certificate, and no password.
+cat "$certs/ca.pem" > /dev/console
+while [ -n "$client" ]; do
+  parameter "$client" put-parameter --overwrite --type SecureString --value file:///dev/stdin < "$data/client.properties" && break
+  sleep 5
+done

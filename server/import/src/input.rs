@@ -12,6 +12,8 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use crate::Result;
 use crate::options::Options;
 
+/// The most text of one record: a line, a row of CSV or an object of an array.
+pub(crate) const RECORD_BYTES_MAX: u64 = 32 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 /// The bytes from which the encoding is detected, counted from the first that is not ASCII.
 const SAMPLE_BYTES: usize = 256 << 10;
@@ -201,6 +203,26 @@ pub(crate) fn invalid_data_error(line: u64, sentence: impl std::fmt::Display) ->
         io::ErrorKind::InvalidData,
         format!("line {line}: {sentence}"),
     )
+}
+
+/// Builds the error for a record that begins at `line` and exceeds [`RECORD_BYTES_MAX`].
+pub(crate) fn too_large_error(line: u64) -> io::Error {
+    let mebibytes = RECORD_BYTES_MAX >> 20;
+    let sentence = format!("the record that begins here has more than {mebibytes} MiB.");
+    invalid_data_error(line, sentence)
+}
+
+/// Yields the lines of a text without their endings, and fails at one that is too long for a record.
+pub(crate) fn lines(mut text: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
+    (1..).map_while(move |number| {
+        let mut rest = (&mut text).take(RECORD_BYTES_MAX);
+        let line = (&mut rest).lines().next();
+        if rest.limit() == 0 {
+            Some(Err(too_large_error(number)))
+        } else {
+            line
+        }
+    })
 }
 
 /// Opens `path`, or standard input for `-`, as a file that can be read repeatedly. A pipe can be

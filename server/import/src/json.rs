@@ -1,12 +1,12 @@
 //! A file of JSON objects, one on each line or all in one array. Their values are sent as they are.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, Read as _};
 
 use serde_json::value::RawValue;
 
 use crate::document::{Record, key};
-use crate::input::Input;
+use crate::input::{self, Input};
 use crate::json_array::Objects;
 use crate::options::Options;
 use crate::summary::Field;
@@ -134,7 +134,7 @@ fn selected_objects<'a>(
 ) -> Result<impl Iterator<Item = Result<(u64, String)>>> {
     let text = input.text(activity).map_err(|error| input.error(&error))?;
     let texts: Box<dyn Iterator<Item = io::Result<String>>> = match framing {
-        Framing::Lines => Box::new(text.lines()),
+        Framing::Lines => Box::new(input::lines(text)),
         Framing::Array => Box::new(Objects::new(text)),
     };
     Ok((1..).zip(texts).filter_map(|(number, text)| match text {

@@ -1,10 +1,10 @@
 //! Splits a file that is one JSON array into its objects, in the memory of one object.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read as _};
 
 use serde_json::value::RawValue;
 
-use crate::input::invalid_data_error;
+use crate::input::{RECORD_BYTES_MAX, invalid_data_error, too_large_error};
 
 /// An iterator over the objects of an array, each as one line of JSON. It ends at the first error.
 pub(crate) struct Objects<R> {
@@ -54,11 +54,13 @@ impl<R: BufRead> Objects<R> {
 
     fn read_object(&mut self) -> io::Result<String> {
         // The parser reads no byte beyond an object's closing brace.
-        let parsed = serde_json::Deserializer::from_reader(&mut self.text)
+        let mut text = (&mut self.text).take(RECORD_BYTES_MAX);
+        let parsed = serde_json::Deserializer::from_reader(&mut text)
             .into_iter::<Box<RawValue>>()
             .next();
         let object = match parsed {
             Some(Ok(object)) => object,
+            _ if text.limit() == 0 => return Err(too_large_error(self.line)),
             Some(Err(error)) if error.is_io() => return Err(error.into()),
             Some(Err(error)) if !error.is_eof() => {
                 self.line += (error.line() as u64).saturating_sub(1);

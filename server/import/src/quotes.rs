@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead, Read};
 
-use crate::input::invalid_data_error;
+use crate::input::{RECORD_BYTES_MAX, invalid_data_error, too_large_error};
 
 /// The scanner's position within a CSV field.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub(crate) struct QuoteValidator<R> {
     opening_line: u64,
     /// The lines before this one are emptied, since a title follows no rules.
     first_line: u64,
+    /// The bytes that the current row may still have.
+    room: u64,
     prepared: io::Cursor<Vec<u8>>,
 }
 
@@ -48,6 +50,7 @@ impl<R: BufRead> QuoteValidator<R> {
             line: 1,
             opening_line: 1,
             first_line,
+            room: RECORD_BYTES_MAX,
             prepared,
         }
     }
@@ -57,7 +60,24 @@ impl<R: BufRead> QuoteValidator<R> {
     fn prepare(&mut self) -> io::Result<bool> {
         let mut line = Vec::new();
         let mut prepared = Vec::new();
-        if self.text.read_until(b'\n', &mut line)? == 0 {
+        let is_within_row = self.state == State::Quoted;
+        if !is_within_row {
+            self.room = RECORD_BYTES_MAX;
+        }
+        let mut text = (&mut self.text).take(self.room);
+        text.read_until(b'\n', &mut line)?;
+        self.room = text.limit();
+        if self.room == 0 && is_within_row {
+            let mebibytes = RECORD_BYTES_MAX >> 20;
+            let sentence = format!(
+                "a field begins with a quote that is never closed, or has more than {mebibytes} MiB."
+            );
+            return Err(invalid_data_error(self.opening_line, sentence));
+        } else if self.room == 0 {
+            return Err(too_large_error(self.line));
+        }
+
+        if line.is_empty() {
             return match self.state {
                 State::Quoted => Err(invalid_data_error(
                     self.opening_line,

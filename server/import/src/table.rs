@@ -1,12 +1,12 @@
 //! The layout of a CSV file: its separator, its header and its rows.
 
 use std::collections::{BTreeMap, HashSet};
-use std::io::{self, BufRead as _};
+use std::io;
 
 use csv::StringRecord;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::input::Input;
+use crate::input::{self, Input};
 use crate::options::Options;
 use crate::quotes::QuoteValidator;
 use crate::{Result, pluralize, quoted};
@@ -62,7 +62,7 @@ impl Table {
     /// Detects a CSV file's field separator and header row, unless `options` specifies them.
     pub(crate) fn detect(input: &Input, options: &Options) -> Result<Self> {
         let lines = |count: u64| {
-            let lines = input.text("Reading")?.lines().take(count as usize);
+            let lines = input::lines(input.text("Reading")?).take(count as usize);
             lines.collect::<io::Result<Vec<_>>>()
         };
         let lines = |count| lines(count).map_err(|error| input.error(&error));

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use ottla_base::tree::IntoTree as _;
 use ottla_link::providers::property_line;
 
-use super::{file_and_rest, user_config_file, write};
+use super::{file_and_rest, user_config_file, volumes, write};
 use crate::output::print_failure;
-use crate::parts::{self, LAKE, PARTS, Part};
+use crate::parts::{self, CONNECT, LAKE, PARTS, Part};
 use crate::scripts::KAFKA_START;
 
 /// The prefixes of variables that are not settings, but belong to the JVM, an image, or Kubernetes'
@@ -146,11 +146,13 @@ fn properties_text(part: &Part, own: &str, variables: &BTreeMap<String, String>)
         .filter(|(key, _)| *key != "rest.port")
         .map(|(key, value)| property_line(key, value));
 
-    // The tables have to outlive the container.
-    let volume = if *part == LAKE {
-        "warehouse=/var/lib/ottla/lake\n"
-    } else {
-        ""
+    // These have to outlive the container.
+    let volume = match *part {
+        LAKE => "warehouse=/var/lib/ottla/lake\n",
+        CONNECT if Path::new(volumes::OWN).is_dir() => {
+            "ottla.connect.state.dir=/var/lib/ottla/connect\n"
+        }
+        _ => "",
     };
     format!(
         "listeners=http://0.0.0.0:{port}\n{volume}{own}\n{}",
@@ -161,7 +163,7 @@ fn properties_text(part: &Part, own: &str, variables: &BTreeMap<String, String>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parts::{CONNECT, REGISTRY, SQL};
+    use crate::parts::{REGISTRY, SQL};
 
     fn variables(lines: &str) -> BTreeMap<String, String> {
         let pairs = lines

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use ottla_base::tree::IntoTree as _;
 use ottla_node::broker::authorizer;
-use ottla_node::config::{Scope, key};
+use ottla_node::config::{Scope, is_loopback, key};
 use ottla_text::properties::parse_properties;
 
 use super::{security, volumes};
@@ -275,7 +275,10 @@ impl Variables {
             if !self.settings.contains_key("log.dir") {
                 add("log.dirs", data.unwrap_or(volumes::OWN));
             }
-            add("ottla.http.listeners", "0.0.0.0:8080");
+            // The page carries Kafka's protocol, so it is no more open than Kafka's own ports.
+            if !self.listens_only_on_loopback() {
+                add("ottla.http.listeners", "0.0.0.0:8080");
+            }
             if self.uses_sample_properties() {
                 ONE_BROKER.iter().for_each(|(key, value)| add(key, value));
             }
@@ -411,31 +414,35 @@ impl Variables {
         options.collect()
     }
 
-    /// Returns the address at which tools in the container reach the broker.
-    pub(crate) fn own_address(&self) -> String {
+    /// Returns the host and port of each entry of `listeners` that is not a controller's.
+    fn client_listeners(&self) -> impl Iterator<Item = (&str, &str)> {
         let controllers = self.effective_value("controller.listener.names");
         let listeners = self.effective_value("listeners").split(',');
-        let mut addresses = listeners.filter_map(|entry| {
+        listeners.filter_map(move |entry| {
             let (name, address) = entry.trim().split_once("://")?;
             let is_of_controller = controllers
                 .split(',')
                 .any(|other| other.trim().eq_ignore_ascii_case(name));
-            if is_of_controller {
-                return None;
-            }
+            address.rsplit_once(':').filter(|_| !is_of_controller)
+        })
+    }
 
-            let (host, port) = address.rsplit_once(':')?;
-            let host = if matches!(host, "" | "0.0.0.0" | "[::]") {
-                "localhost"
-            } else {
-                host
-            };
-            Some(format!("{host}:{port}"))
-        });
+    /// Tells whether the settings keep Kafka's ports from other machines.
+    fn listens_only_on_loopback(&self) -> bool {
+        let mut hosts = Vec::from_iter(self.client_listeners().map(|(host, _)| host));
+        if hosts.is_empty() {
+            hosts.push(self.effective_value("host.name"));
+        }
+        hosts.into_iter().all(is_loopback)
+    }
+
+    /// Returns the address at which tools in the container reach the broker.
+    pub(crate) fn own_address(&self) -> String {
         let port = self.settings.get("port").map_or("9092", String::as_str);
-        addresses
-            .next()
-            .unwrap_or_else(|| format!("localhost:{port}"))
+        match self.client_listeners().next().unwrap_or(("", port)) {
+            ("" | "0.0.0.0" | "[::]", port) => format!("localhost:{port}"),
+            (host, port) => format!("{host}:{port}"),
+        }
     }
 
     /// Translates variables into ZooKeeper's keys: Confluent's (`ZOOKEEPER_CLIENT_PORT`), Bitnami's
@@ -670,6 +677,14 @@ mod tests {
             broker(&[("PATH", "/bin"), ("KAFKA_HOME", "/opt/kafka")]),
             ""
         );
+    }
+
+    #[test]
+    fn the_page_is_no_more_open_than_kafka() {
+        let is_open = |key, value| broker(&[(key, value)]).contains("ottla.http.listeners");
+        assert!(is_open("KAFKA_LISTENERS", "A://localhost:1,B://:2"));
+        assert!(!is_open("KAFKA_LISTENERS", "A://localhost:1,B://[::1]:2"));
+        assert!(!is_open("KAFKA_HOST_NAME", "127.0.0.1"));
     }
 
     #[test]

@@ -1,19 +1,17 @@
 //! The cluster that a short command works on: its address, its login, and its registry and Connect.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
-use ottla_auth::jaas::{self, Module};
-use ottla_auth::{Keys, Mechanism};
+use ottla_auth::{Keys, jaas};
 use ottla_kafka::admin::TopicDescription;
 use ottla_kafka::{Admin, Config, ErrorCode};
 use ottla_link::links::wait;
 use ottla_service::command::read_keys;
+use ottla_service::login::kafka_authorization;
 
 use super::{Result, message, missing};
 use crate::{default_cluster, outages};
 
 const BOOTSTRAP: &str = "bootstrap.servers";
-const LOCAL_BROKER: &str = "localhost:9092";
 
 /// The options that choose the cluster.
 #[derive(Args, Debug)]
@@ -73,7 +71,11 @@ impl ClusterOptions {
         };
 
         if let Some(address) = &self.bootstrap_server {
-            keys.set(BOOTSTRAP, &with_host_and_port(address), "-b");
+            keys.set(
+                BOOTSTRAP,
+                &default_cluster::with_host_and_port(address),
+                "-b",
+            );
         } else if let Some(path) = default_file
             .as_deref()
             .filter(|path| own_file.is_some_and(|own| own != *path))
@@ -86,7 +88,7 @@ impl ClusterOptions {
                 keys.set_default(key, address);
             }
         } else if default_file.is_none() {
-            keys.set_default(BOOTSTRAP, LOCAL_BROKER);
+            keys.set_default(BOOTSTRAP, default_cluster::LOCAL_BROKER);
         }
 
         let file = default_file.or_else(|| self.command_config.clone());
@@ -96,16 +98,6 @@ impl ClusterOptions {
             is_own_file: own_file.is_some(),
         })
     }
-}
-
-/// Completes `HOST` and `:PORT` in a list of addresses, with 9092 and localhost.
-fn with_host_and_port(addresses: &str) -> String {
-    let complete = |address: &str| match address.trim() {
-        port if port.starts_with(':') => format!("localhost{port}"),
-        host if !host.is_empty() && !host.contains(':') => format!("{host}:9092"),
-        whole => whole.to_owned(),
-    };
-    Vec::from_iter(addresses.split(',').map(complete)).join(",")
 }
 
 impl Cluster {
@@ -162,11 +154,7 @@ impl Cluster {
     /// Returns `None` if the cluster is elsewhere and names none.
     pub(super) fn endpoint(&self, service: &Service, url: Option<&str>) -> Option<Endpoint> {
         let named = self.keys.get(service.key);
-        // `ottla test --port 9092` writes 127.0.0.1 into its file, and has its parts elsewhere.
-        let is_local = match self.keys.get(BOOTSTRAP) {
-            Some("127.0.0.1:9092") => self.keys.get("ottla.console.url").is_none(),
-            address => address == Some(LOCAL_BROKER),
-        };
+        let is_local = default_cluster::is_local(&self.keys);
         let chosen = url.or(named).or(is_local.then_some(service.local_url))?;
         let is_guessed = url.or(named).is_none();
         let keys = if is_guessed {
@@ -219,13 +207,7 @@ impl Endpoint {
         if self.url.contains('@') || self.keys.iter().any(|(key, _)| is_of_http_login(key)) {
             return None;
         }
-        let module = Module::find(&self.keys, &[], Mechanism::Plain).ok()??;
-        let login = format!(
-            "{}:{}",
-            module.option("username")?,
-            module.option("password")?
-        );
-        Some(format!("Basic {}", BASE64_STANDARD.encode(login)))
+        kafka_authorization(&self.keys)
     }
 }
 

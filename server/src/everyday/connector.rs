@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
 use ottla_service::command::Command;
+use ottla_service::login::LoginOptions;
 use ottla_service::terminal::{or_dash, pluralize, table};
 use ottla_text::properties::parse_properties;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -98,7 +99,8 @@ fn run(
     let endpoint = cluster
         .read()?
         .required_endpoint(&CONNECT, url.as_deref())?;
-    let mut client = RestClient::new(&endpoint.url, "", &endpoint.keys, None)?;
+    let login = LoginOptions::default().authorization(&endpoint.keys)?;
+    let mut client = RestClient::new(&endpoint.url, "", &endpoint.keys, login)?;
     let names = client.open("connectors", endpoint.kafka_login(), PATIENCE)?;
     let names = serde_json::from_value(names)
         .map_err(|_| format!("{} is no Connect worker", client.url))?;

@@ -129,12 +129,9 @@ fn describe(mut report: Report, id: &str, output: &Output) -> Result<()> {
     };
 
     let json = json!(group);
-    let summary = format!(
-        "{id} is {} with {}. {}",
-        group.state,
-        pluralize(group.members, "member"),
-        group.reason
-    );
+    let members = pluralize(group.members, "member");
+    let summary = format!("{id} is {} with {members}. {}", group.state, group.reason);
+    let summary = escape(&summary).into_owned();
     let has_partitions = !group.partitions.is_empty();
     report.groups = vec![group];
     output.print(&json, || {

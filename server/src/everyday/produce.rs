@@ -1,7 +1,7 @@
 //! `ottla produce`
 
 use std::collections::VecDeque;
-use std::io::{self, BufRead as _, BufReader, IsTerminal as _};
+use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read as _};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use super::{Result, message, pair, say, topic};
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 64 << 10;
 /// The producer's own limit is raised to this, so that the topic's `max.message.bytes` decides.
-const REQUEST_BYTES_MAX: &str = "33554432";
+const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 pub(crate) const PRODUCE: Command = Command {
     name: "produce",
@@ -107,8 +107,12 @@ fn run(options: Options) -> Result<()> {
     }
 
     if config.get("max.request.size").is_none() {
-        config = config.set("max.request.size", REQUEST_BYTES_MAX);
+        config = config.set("max.request.size", &REQUEST_BYTES_MAX.to_string());
     }
+    let request_bytes_max = config
+        .get("max.request.size")
+        .and_then(|it| it.parse().ok());
+    let line_bytes_max = request_bytes_max.unwrap_or(0).max(REQUEST_BYTES_MAX);
 
     let headers = options
         .headers
@@ -129,7 +133,7 @@ fn run(options: Options) -> Result<()> {
         eprintln!("Type a record on each line, and end with Ctrl-D.");
     }
 
-    let outcome = wait(sender.send_input());
+    let outcome = wait(sender.send_input(line_bytes_max));
     let stored = pluralize(sender.stored, "record");
     outcome.map_err(|error| format!("{error}\n{name} has got {stored}."))?;
     say(&format!("Sent {stored} to {name}."));
@@ -167,9 +171,9 @@ async fn ends_with_schema(topic: &TopicDescription, config: &Config) -> bool {
 
 impl Sender<'_> {
     /// Sends the standard input until its end or the first failure, and awaits all outcomes.
-    async fn send_input(&mut self) -> Result<()> {
+    async fn send_input(&mut self, line_bytes_max: usize) -> Result<()> {
         let (sender, mut input) = mpsc::channel(4);
-        std::thread::spawn(move || read_lines(&sender));
+        std::thread::spawn(move || read_lines(&sender, line_bytes_max));
         let mut outcome = Ok(());
         while outcome.is_ok() {
             // A failure is reported at once, even while the input is idle.
@@ -191,7 +195,10 @@ impl Sender<'_> {
     }
 
     async fn send_lines(&mut self, lines: io::Result<Vec<u8>>) -> Result<()> {
-        let lines = lines.map_err(|error| format!("the input cannot be read: {error}"))?;
+        let lines = lines.map_err(|error| match error.kind() {
+            io::ErrorKind::FileTooLarge => format!("line {}: {error}", self.lines_read + 1),
+            _ => format!("the input cannot be read: {error}"),
+        })?;
         let mut lines = &lines[..];
         if self.lines_read == 0 && !self.options.raw {
             if lines.starts_with(b"\xff\xfe") || lines.starts_with(b"\xfe\xff") {
@@ -281,11 +288,18 @@ fn separator(text: &str) -> Result<String> {
 }
 
 /// Passes the standard input on in pieces of whole lines, each as soon as no more input is at hand.
-fn read_lines(pieces: &mpsc::Sender<io::Result<Vec<u8>>>) {
+/// It ends at a line that is too long.
+fn read_lines(pieces: &mpsc::Sender<io::Result<Vec<u8>>>, line_bytes_max: usize) {
     let mut input = BufReader::with_capacity(READ_BYTES, io::stdin());
     let mut piece = Vec::new();
     loop {
-        let read = input.read_until(b'\n', &mut piece);
+        let mut line = (&mut input).take(line_bytes_max as u64 + 1);
+        let mut read = line.read_until(b'\n', &mut piece);
+        if line.limit() == 0 {
+            let sentence =
+                format!("it has more than {line_bytes_max} bytes, the limit of a record");
+            read = Err(io::Error::new(io::ErrorKind::FileTooLarge, sentence));
+        }
         let has_ended = !matches!(read, Ok(1..));
         if has_ended || !input.buffer().contains(&b'\n') {
             let is_taken = pieces

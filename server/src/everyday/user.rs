@@ -14,8 +14,8 @@ use ottla_kafka::protocol::messages::{
 };
 use ottla_kafka::{Admin, Destination, ErrorCode, Str};
 use ottla_service::command::Command;
+use ottla_service::login::read_password;
 use ottla_service::terminal::{escape, or_dash, pluralize, table};
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
 use super::cluster::ClusterOptions;
@@ -44,7 +44,11 @@ PERMISSION is one of these:
   --read TOPIC            Reading the topic. A consumer also needs its --group.
   --group GROUP           Joining the consumer group, and committing its offsets.
   --write TOPIC           Writing to the topic, and creating it.
+  --delete TOPIC          Deleting the topic, its records, schemas or lake table.
+  --alter TOPIC           Adding partitions, and changing its schemas' rules.
   --transactional-id ID   Transactions under this id.
+  --cluster OPERATION     describe: metrics and connectors' states. create: any
+                          topic. alter: users, permissions and connectors.
 
   --prefix                Means all names that begin with the given ones.
   -y, --yes               Deletes without asking on a terminal.
@@ -98,8 +102,14 @@ struct Resources {
     group: Vec<String>,
     #[arg(long, value_name = "TOPIC", value_parser = literal)]
     write: Vec<String>,
+    #[arg(long, value_name = "TOPIC", value_parser = literal)]
+    delete: Vec<String>,
+    #[arg(long, value_name = "TOPIC", value_parser = literal)]
+    alter: Vec<String>,
     #[arg(long, value_name = "ID", value_parser = literal)]
     transactional_id: Vec<String>,
+    #[arg(long, value_name = "OPERATION", value_parser = cluster_operation)]
+    cluster: Vec<Operation>,
 }
 
 /// One user's credentials and permissions in the cluster.
@@ -126,7 +136,7 @@ fn run(Options { cluster, action }: Options) -> Result<()> {
 
 async fn add(admin: &mut Admin, name: &str) -> Result<()> {
     let exists = logins(admin).await?.contains_key(name);
-    let password = read_password(name)?;
+    let password = read_new_password(name)?;
     // Kafka refuses a request that names a user twice.
     for mechanism in MECHANISMS {
         let salt = ottla_process::nonce().map_err(message)?.into_bytes();
@@ -249,13 +259,18 @@ impl Grant {
             read,
             group,
             write,
+            delete,
+            alter,
             transactional_id,
+            cluster,
         } = &self.resources;
         let wanted = [
             (read, ResourceType::Topic, Operation::Read),
             (group, ResourceType::Group, Operation::Read),
             (write, ResourceType::Topic, Operation::Write),
             (write, ResourceType::Topic, Operation::Create),
+            (delete, ResourceType::Topic, Operation::Delete),
+            (alter, ResourceType::Topic, Operation::Alter),
             (
                 transactional_id,
                 ResourceType::TransactionalId,
@@ -270,6 +285,10 @@ impl Grant {
                 let acl = Acl::allow(&principal, operation, kind, name);
                 acls.push(if self.prefix { acl.prefixed() } else { acl });
             }
+        }
+        for operation in cluster {
+            let kind = ResourceType::Cluster;
+            acls.push(Acl::allow(&principal, *operation, kind, "kafka-cluster"));
         }
         acls
     }
@@ -424,45 +443,22 @@ fn literal(name: &str) -> Result<String> {
     }
 }
 
+fn cluster_operation(name: &str) -> Result<Operation> {
+    [Operation::Describe, Operation::Create, Operation::Alter]
+        .into_iter()
+        .find(|operation| constant(operation).eq_ignore_ascii_case(name))
+        .ok_or_else(|| "it is describe, create or alter".to_owned())
+}
+
 fn user_name(name: &str) -> Result<String> {
     literal(name.strip_prefix(PRINCIPAL_PREFIX).unwrap_or(name))
 }
 
-/// Asks twice for a password on a terminal, or else reads the first line of the standard input.
-fn read_password(name: &str) -> Result<String> {
-    let password = if io::stdin().is_terminal() {
-        let typed =
-            ask_without_echo(&format!("Password for {}: ", escape(name))).map_err(message)?;
-        if !typed.is_empty() && ask_without_echo("Again: ").map_err(message)? != typed {
-            return Err("the passwords differ, so nothing was changed".to_owned());
-        }
-        typed
-    } else {
-        read_line().map_err(|error| format!("the password cannot be read: {error}"))?
-    };
-    if password.is_empty() {
-        return Err("the password is empty: type it, or pass it on standard input".to_owned());
+/// Reads a new password. On a terminal it is typed twice.
+fn read_new_password(name: &str) -> Result<String> {
+    let password = read_password(&format!("Password for {}: ", escape(name)))?;
+    if io::stdin().is_terminal() && read_password("Again: ")? != password {
+        return Err("the passwords differ, so nothing was changed".to_owned());
     }
     Ok(password)
-}
-
-fn ask_without_echo(prompt: &str) -> io::Result<String> {
-    let before = tcgetattr(io::stdin())?;
-    let mut silent = before.clone();
-    silent.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(io::stdin(), OptionalActions::Now, &silent)?;
-    eprint!("{prompt}");
-    let line = read_line();
-    eprintln!();
-    tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
-    line
-}
-
-fn read_line() -> io::Result<String> {
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    Ok(line
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
-        .to_owned())
 }

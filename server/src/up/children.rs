@@ -11,7 +11,7 @@ use ottla_base::backoff::Backoff;
 use ottla_node::config::BrokerConfig;
 
 use super::{PlannedPart, logins, plan};
-use crate::child::{Child, InheritedSettings, Launcher, STOP_MAX};
+use crate::child::{Child, InheritedSettings, Launcher, Listening, STOP_MAX};
 use crate::parts::{CONNECT, Part, REGISTRY, SQL};
 use crate::port::ReservedPort;
 
@@ -36,7 +36,7 @@ pub(crate) enum Event {
     Placed(String),
     /// The part's binary does not exist yet.
     Unbuilt,
-    Ready,
+    Ready(Listening),
     /// The part is not ready in time.
     Late,
     /// The part has exited for this reason, and starts again after the pause.
@@ -274,10 +274,14 @@ impl Supervisor {
             } else if self.urls_of_peers() != *peers {
                 return Some("to use a service that has got its port".into());
             }
-            let is_ready = matches!(child.socket.read(&mut [0]), Ok(1));
-            if is_ready || poll == QUICK_POLL && started.elapsed() > START_MAX {
+            let mut line = [0; 4_096];
+            if let Ok(length @ 1..) = child.socket.read(&mut line) {
                 poll = POLL;
-                (self.report)(if is_ready { Event::Ready } else { Event::Late });
+                let listening = serde_json::from_slice(&line[..length]).unwrap_or_default();
+                (self.report)(Event::Ready(listening));
+            } else if poll == QUICK_POLL && started.elapsed() > START_MAX {
+                poll = POLL;
+                (self.report)(Event::Late);
             }
         }
     }

@@ -3,7 +3,7 @@
 use ottla_link::tls::CLIENT_AUTH;
 use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol, is_wildcard};
 use ottla_node::security::Keys;
-use ottla_process::create_default_folder;
+use ottla_process::private::create_default_folder;
 
 use super::PlannedPart;
 use super::logins::{self, Login};

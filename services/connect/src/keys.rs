@@ -47,8 +47,12 @@ keys! {
     /// The folder of Kafka's own JARs, which plugins in Java need.
     KAFKA_LIBS = "ottla.connect.kafka.libs",
         OptionalText("$KAFKA_HOME/libs, /opt/kafka/libs or /usr/share/java/kafka");
-    /// The folders in which a caller who logs in, or is on another machine, may name files.
+    /// The folders in which every connector may use files.
     FILE_ROOTS = "ottla.connect.file.roots", List("none");
+    /// The folder with the list of other files, which callers on this machine have named. The
+    /// workers of one machine have to share it.
+    STATE_DIR = "ottla.connect.state.dir",
+        OptionalText("$STATE_DIRECTORY, $XDG_STATE_HOME/ottla or ~/.local/state/ottla");
     /// Whether the REST API hides passwords. Tools that compare configurations need `false`.
     HIDE_PASSWORDS = "ottla.connect.hide.passwords", Flag(true);
     /// How often offsets are saved.

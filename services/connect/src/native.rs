@@ -4,7 +4,9 @@
 //! threads of their own.
 
 mod calls;
+mod grants;
 mod http;
+mod permissions;
 mod shell;
 mod surroundings;
 

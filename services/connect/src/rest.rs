@@ -35,6 +35,8 @@ pub struct Request {
     pub authorization: Option<String>,
     /// The caller may name only files below `ottla.connect.file.roots`.
     pub is_restricted: bool,
+    /// Otherwise it may also name those that all of these users of the machine can open.
+    pub local_users: Vec<u32>,
     /// The caller has no permission to change connectors, so the request needs a valid signature.
     pub lacks_rights: bool,
 }

@@ -84,6 +84,17 @@ impl ExactlyOnce {
 }
 
 impl Settings {
+    /// Returns the topic with the connectors' configurations, which a standalone worker lacks.
+    pub(crate) fn config_topic(&self) -> Option<&str> {
+        let topics = &self.cluster.as_ref()?.topics;
+        Some(&topics[crate::stores::Store::Config as usize].name)
+    }
+
+    /// Tells whether the worker has config providers, without which a placeholder is plain text.
+    pub(crate) fn has_providers(&self) -> bool {
+        ottla_service::common::PROVIDERS.is_set(&self.keys)
+    }
+
     /// Fills in the defaults of the bootstrap servers, the converters and the offset flush
     /// interval. They are written into `keys` so that the worker's plugins and HTTP server see them
     /// too.

@@ -5,6 +5,7 @@
 
 mod checks;
 mod fencing;
+mod files;
 mod jobs;
 mod metrics;
 mod offsets;
@@ -31,7 +32,8 @@ use ottla_record::Compressors;
 use ottla_text::properties::parse_properties;
 
 #[cfg(feature = "native")]
-pub(crate) use self::checks::provider_paths;
+pub(crate) use self::files::provider_paths;
+pub use self::files::{Access, Author, NamedFile};
 use self::jobs::Jobs;
 pub use self::overview::JobOverview;
 use self::requests::{Origin, PendingRequest};
@@ -76,6 +78,8 @@ pub struct Worker {
     /// Connectors to create or update on becoming the leader, each with the name of its file.
     declared: Vec<(String, Operation)>,
     was_leader: bool,
+    /// Whether the files that connectors may use have been loaded.
+    has_grants: bool,
     loggers: BTreeMap<String, LoggerLevel>,
     life: Lifecycle,
     next_wait_warning: Option<Instant>,
@@ -101,8 +105,15 @@ pub trait Surroundings: Send + Sync {
     /// Resolves the config providers' placeholders in a value.
     fn expand(&self, value: &str) -> Result<String, String>;
 
-    /// Returns whether a path is under one of `ottla.connect.file.roots`.
-    fn is_below_roots(&self, path: &str) -> bool;
+    /// Returns whether a configuration from this author may name a file.
+    fn allows(&self, file: &NamedFile, author: Author<'_>) -> bool;
+
+    /// Loads the files that are granted to the connectors of the config store `name`. If none have
+    /// ever been recorded on this machine, those of `in_use` are granted.
+    fn load_grants(&self, _name: &str, _in_use: &dyn Fn() -> Vec<NamedFile>) {}
+
+    /// Lets stored connectors use these files, as long as these local users can open them.
+    fn grant(&self, _files: Vec<NamedFile>, _users: &[u32]) {}
 
     /// Generates a secret of `length` cryptographically random bytes. Returns `None` if the source
     /// of randomness fails.
@@ -216,6 +227,7 @@ impl Worker {
             internal: Vec::new(),
             declared: Vec::new(),
             was_leader: false,
+            has_grants: false,
             loggers: [(ROOT_LOGGER.to_owned(), root_level)].into(),
             life: Lifecycle::Starting,
             next_wait_warning: None,
@@ -346,6 +358,7 @@ impl Worker {
         if let Err(error) = self.tick_cluster() {
             self.stop(Err(self.format_error(&error)));
         }
+        self.load_grants();
         self.carry_out_orders();
         self.tick_leader();
         self.tick_jobs();

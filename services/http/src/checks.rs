@@ -9,9 +9,8 @@ use axum::http::{Response, StatusCode, header};
 use axum::middleware::Next;
 
 use crate::bodies::{Bodies, read_small};
-use crate::listener::ClientAddress;
 use crate::rights::{Cluster, Login};
-use crate::{ErrorFormat, hosts, plain_error};
+use crate::{Ends, ErrorFormat, hosts, plain_error};
 
 /// Further names by which clients may call the server, beside those of `listeners`.
 pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
@@ -50,7 +49,7 @@ impl Checks {
 /// response.
 pub(crate) async fn check(
     State((checks, cluster)): State<(Arc<Checks>, Arc<Cluster>)>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(ends): Extension<Ends>,
     request: Request,
     next: Next,
 ) -> Result<Response<Body>, Response<Body>> {
@@ -67,19 +66,17 @@ pub(crate) async fn check(
 
     // A name without a dot is accepted: no internet site has one, and Docker's services all do.
     let local_name = match hosts::local_name(&head.headers) {
-        Some(name) if !client.is_loopback() => Some([name]),
+        Some(name) if !ends.client().is_loopback() => Some([name]),
         _ => None,
     };
     let own_names = local_name
         .as_ref()
         .map_or(&*checks.own_names, |names| names);
-    let is_foreign = !hosts::allows_origin(&head.headers, own_names)
-        || cluster.has_logins() && !hosts::is_same_origin(&head.headers);
     if !hosts::is_own(&head.headers, own_names) {
         let sentence = format!("not a name of this server: add it to {HOST_NAMES}");
         return Err(refuse(StatusCode::MISDIRECTED_REQUEST, &sentence));
     }
-    if is_foreign {
+    if !hosts::is_same_origin(&head.headers) {
         return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
 
@@ -89,7 +86,7 @@ pub(crate) async fn check(
     let outlasts_outage = method.is_safe() && is_below(checks.outlasting);
     let login = Login {
         cluster,
-        client,
+        ends,
         outlasts_outage,
         caller: Arc::default(),
     };

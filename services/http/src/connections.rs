@@ -3,14 +3,18 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::net::IpAddr;
-use std::sync::{Arc, Weak};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use ottla_process::warn_once;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
+use crate::Ends;
+
+/// The addresses at which this process has accepted connections.
+static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
 /// The pause after a failed `accept`, whose usual cause is a lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(10);
 
@@ -29,8 +33,12 @@ struct Connection {
 pub async fn accept<Served: Future + Send + 'static>(
     socket: &TcpListener,
     connections_max: usize,
-    serve: impl Fn(TcpStream, IpAddr, Activity) -> Served,
+    serve: impl Fn(TcpStream, Ends, Activity) -> Served,
 ) {
+    ADDRESSES
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .extend(socket.local_addr());
     let mut open = Vec::<Connection>::new();
     let mut tasks = JoinSet::new();
     loop {
@@ -44,12 +52,14 @@ pub async fn accept<Served: Future + Send + 'static>(
         }
 
         match accepted {
-            Ok((stream, client)) => {
-                let client = client.ip().to_canonical();
+            Ok((stream, _)) => {
+                let Some(ends) = Ends::of(&stream) else {
+                    continue;
+                };
                 let activity = Arc::new(());
-                let served = serve(stream, client, Arc::downgrade(&activity));
+                let served = serve(stream, ends, Arc::downgrade(&activity));
                 open.push(Connection {
-                    client,
+                    client: ends.client(),
                     activity,
                     task: tasks.spawn(async { _ = served.await }),
                 });
@@ -60,6 +70,12 @@ pub async fn accept<Served: Future + Send + 'static>(
             }
         }
     }
+}
+
+/// Returns the addresses on which this process listens.
+pub fn addresses() -> Vec<SocketAddr> {
+    let addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    addresses.clone()
 }
 
 /// Closes one connection of the client address that has the most. It picks that client's oldest

@@ -1,8 +1,8 @@
 //! The checks against cross-site requests.
 //!
 //! A browser lets any page on the internet send requests to a local port. So a request is served
-//! only if its `Host` is a name that no other site can point here (DNS rebinding), and it may
-//! change something only if its `Origin` is such a host too.
+//! only if its `Host` is a name that no other site can point here (DNS rebinding), and its `Origin`,
+//! if it has one, is that host and port.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -30,30 +30,8 @@ pub(crate) fn local_name(headers: &HeaderMap) -> Option<String> {
     (!name.is_empty() && !name.contains('.')).then(|| name.to_ascii_lowercase())
 }
 
-/// Tells whether a request passes the check against cross-site requests. A request without an
-/// `Origin` header passes. Otherwise `Host` must name this server, and `Origin` must equal `Host`
-/// unless both are loopback addresses.
-pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
-    let mut origins = headers.get_all(header::ORIGIN).iter();
-    let Some(origin) = origins.next() else {
-        return true;
-    };
-    let origin = origin
-        .to_str()
-        .ok()
-        .and_then(|origin| origin.split_once("://"));
-    let (Some((_, origin)), None) = (origin, origins.next()) else {
-        return false;
-    };
-
-    let host = authority(headers);
-    let is_on_this_machine = is_loopback(host_of(origin)) && is_loopback(host_of(host));
-    is_own(headers, own_names) && (is_on_this_machine || origin.eq_ignore_ascii_case(host))
-}
-
-/// Returns whether the request's `Origin` is absent or exactly this server. When authentication is
-/// on, even another local port must count as foreign, because a browser attaches the user's
-/// credentials to any page's requests.
+/// Returns whether the request's `Origin` is absent or exactly this server. Another port of
+/// localhost is another program's, or another user's.
 pub fn is_same_origin(headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         origin

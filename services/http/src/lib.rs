@@ -15,6 +15,7 @@ mod checks;
 pub mod connections;
 pub mod hosts;
 mod listener;
+mod local;
 pub mod logging;
 mod rights;
 mod server;
@@ -23,6 +24,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
 pub use self::bodies::Bodies;
+pub use self::local::{Ends, LocalCaller, users_header};
 pub use self::rights::BrokerConnection;
 pub use self::rights::{Caller, Cluster, Login, Operation, Refusal};
 pub use self::server::Server;

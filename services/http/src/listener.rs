@@ -1,6 +1,6 @@
 //! One address of the key `listeners`: its connections, their TLS and their bounds.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -39,10 +39,6 @@ const PROTOCOLS: &[&str] = if cfg!(feature = "http2") {
 /// The most concurrent requests on an HTTP/2 connection.
 #[cfg(feature = "http2")]
 const STREAMS_MAX: u32 = 100;
-
-/// The address of a connection's client.
-#[derive(Clone, Copy)]
-pub(crate) struct ClientAddress(pub(crate) IpAddr);
 
 /// A bound TCP socket of an HTTP server, with its address and optional TLS acceptor.
 #[derive(Debug)]
@@ -100,8 +96,8 @@ impl Listener {
 
     /// Serves until it is dropped, which closes its connections.
     pub(crate) async fn serve(self, routes: Router) {
-        let serve = |stream, client, activity| {
-            let routes = routes.clone().layer(Extension(ClientAddress(client)));
+        let serve = |stream, ends, activity| {
+            let routes = routes.clone().layer(Extension(ends));
             serve_connection(
                 stream,
                 self.tls.clone(),

@@ -3,11 +3,15 @@
 use std::io::{IsTerminal as _, stderr};
 use std::sync::OnceLock;
 
+use ottla_text::terminal::escape;
+use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::field::MakeExt as _;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{Registry, fmt, reload};
+use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 /// Libraries that log routine events at the level `info`, and so are limited to warnings.
 const QUIET: [&str; 3] = ["fjall", "lsm_tree", "tokio_postgres"];
@@ -31,14 +35,26 @@ pub fn start() -> Result<(), String> {
     let (filter, handle) = reload::Layer::new(targets);
     FILTER.get_or_init(|| handle);
 
-    let log = fmt::layer()
-        .with_writer(stderr)
-        .with_ansi(stderr().is_terminal());
     tracing_subscriber::registry()
         .with(filter)
-        .with(log)
+        .with(to_stderr())
         .try_init()
         .map_err(|error| error.to_string())
+}
+
+/// Returns the layer that writes each event to standard error as one line. Line breaks and control
+/// characters are escaped, since a message may quote a name that a client has chosen.
+pub fn to_stderr<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    let fields = fmt::format::debug_fn(|line, field, value| {
+        if field.name() != "message" {
+            write!(line, "{field}=")?;
+        }
+        line.write_str(&escape(&format!("{value:?}")))
+    });
+    fmt::layer()
+        .fmt_fields(fields.delimited(" "))
+        .with_writer(stderr)
+        .with_ansi(stderr().is_terminal())
 }
 
 /// Sets the log level of all logging targets whose names begin with `target`. With `None`, sets the

@@ -8,7 +8,6 @@ mod host_acls;
 mod requests;
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -33,7 +32,7 @@ pub use self::caller::Caller;
 use self::host_acls::Acls;
 pub use self::requests::BrokerConnection;
 use self::requests::fetch_authorized_operations;
-use crate::{ErrorFormat, hosts, plain_error};
+use crate::{Ends, ErrorFormat, LocalCaller, hosts, plain_error};
 
 /// How long permissions are cached, and so how long a revoked one may still be used here.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
@@ -115,7 +114,7 @@ struct ResourcePermissions {
 #[derive(Clone, Debug)]
 pub struct Login {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) client: IpAddr,
+    pub(crate) ends: Ends,
     /// Whether older cached permissions may authorize the request while no broker responds.
     pub(crate) outlasts_outage: bool,
     /// The caller once it is authenticated, for the audit log.
@@ -125,8 +124,8 @@ pub struct Login {
 impl Login {
     /// Authenticates the request's `Authorization` header against the cluster.
     pub async fn check(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
-        let mut caller = Caller::new(&self.cluster, hosts::addresses(self.client, headers));
-        caller.is_on_this_machine = hosts::is_on_this_machine(self.client, headers);
+        let mut caller = Caller::new(&self.cluster, hosts::addresses(self.ends.client(), headers));
+        caller.local = LocalCaller::of_request(self.ends, headers);
         caller.outlasts_outage = self.outlasts_outage;
         let caller = self
             .cluster
@@ -183,12 +182,12 @@ impl Cluster {
     /// returns the caller's identity.
     pub async fn log_in_by_password(
         self: &Arc<Self>,
-        client: IpAddr,
+        ends: Ends,
         name: &str,
         password: &str,
     ) -> Result<Caller, Refusal> {
-        let mut caller = Caller::new(self, vec![Some(client)]);
-        caller.is_on_this_machine = client.is_loopback();
+        let mut caller = Caller::new(self, vec![Some(ends.client())]);
+        caller.local = LocalCaller::of_connection(ends);
         self.authenticate(caller, password_credentials(name, password))
             .await
     }
@@ -385,6 +384,18 @@ impl Cluster {
     /// Locks the cache of callers' permissions.
     fn permission_cache(&self) -> MutexGuard<'_, PermissionCache> {
         self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Operation {
+    /// Returns the option of `ottla user grant` that allows this on a topic.
+    fn grant_option(self) -> &'static str {
+        match self {
+            Self::Read | Self::Describe => "--read",
+            Self::Write | Self::Create => "--write",
+            Self::Delete => "--delete",
+            Self::Alter => "--alter",
+        }
     }
 }
 

@@ -6,12 +6,12 @@ use std::io::{IsTerminal as _, Write as _, stderr, stdout};
 use std::time::Duration;
 
 use axum::http::Method;
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{Args, Parser};
 use ottla_auth::Keys;
 use ottla_base::tree::IntoTree as _;
 use ottla_link::links::wait;
 use ottla_service::command::read_keys;
+use ottla_service::login::{LoginOptions, kafka_authorization};
 use ottla_service::options;
 use ottla_service::terminal::{self, escape, pluralize};
 use serde_json::{Value as Json, json};
@@ -89,10 +89,8 @@ struct Remove {
 struct Connection {
     #[arg(long, default_value = "http://localhost:8181")]
     url: String,
-    #[arg(long, requires = "password")]
-    user: Option<String>,
-    #[arg(long, requires = "user")]
-    password: Option<String>,
+    #[command(flatten)]
+    login: LoginOptions,
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,
     #[arg(long, value_parser = ["table", "json"], default_value = "table")]
@@ -171,8 +169,7 @@ impl Client {
     fn new(
         Connection {
             url,
-            user,
-            password,
+            login,
             command_config,
             output,
         }: Connection,
@@ -182,13 +179,10 @@ impl Client {
             .map(read_keys)
             .transpose()?
             .unwrap_or_default();
-        let login = user
-            .zip(password)
-            .map(|(user, password)| format!("{user}:{password}"));
-        let login = login.or_else(|| keys.get("basic.auth.user.info").map(str::to_owned));
+        let authorization = login.authorization(&keys)?;
         Ok(Self {
             endpoint: Endpoint::new(&url, &keys).map_err(|why| format!("--url: {why}"))?,
-            authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
+            authorization: authorization.or_else(|| kafka_authorization(&keys)),
             prints_json: output == "json",
             keys,
         })
@@ -365,7 +359,7 @@ mod tests {
         assert!(refusal("add --nowait").contains("it is no option"));
         assert!(refusal("remove a --mode=raw").contains("unexpected argument '--mode"));
         assert!(refusal("remove a?purge=true").contains("not a name that a topic can have"));
-        assert!(refusal("list --user kim").contains("not provided: --password"));
+        assert!(refusal("list --password x").contains("not provided: --user"));
     }
 
     #[test]

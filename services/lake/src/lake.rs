@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::catalog::{Builtin, Catalog, Rest, TableName};
 use crate::error::{Error, Result};
-use crate::keys::{CATALOG, KEEP, STATE_DIR};
+use crate::keys::{ADOPT, CATALOG, KEEP, STATE_DIR};
 use crate::settings::{Mode, RawSettings, Settings, TableSettings, is_topic_name};
 use crate::state::{Entry, Phase, StateValue as _, Status, TABLES_MAX, Tables};
 use crate::table::{LatestRows, TableContext, delete_files};
@@ -184,6 +184,7 @@ impl Lake {
         topic: &str,
         given: &RawSettings,
         is_administrator: bool,
+        user: Option<String>,
     ) -> Result<bool, AdminError> {
         if !is_topic_name(topic) {
             return Err(AdminError::Invalid(format!(
@@ -251,7 +252,15 @@ impl Lake {
             let mut entry = Entry {
                 is_removed: false,
                 is_restricted,
-                ..known.unwrap_or_default()
+                ..known.unwrap_or_else(|| Entry {
+                    // A table that is adopted was made by somebody else.
+                    added_by: if given.contains_key(ADOPT.name) {
+                        None
+                    } else {
+                        user.clone()
+                    },
+                    ..Entry::default()
+                })
             };
             entry.settings.extend(
                 given
@@ -278,9 +287,10 @@ impl Lake {
                 if tables.entries.contains_key(topic) {
                     None
                 } else {
-                    tables
-                        .entry_for_captured_topic(topic)
-                        .or(self.settings.selects_topic(topic).then(Entry::default))
+                    tables.entry_for_captured_topic(topic).or(self
+                        .settings
+                        .selects_topic(topic, topics)
+                        .then(Entry::default))
                 }
             };
             if wanted(&self.state.read()).is_none() {

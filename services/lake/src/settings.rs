@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use iceberg::spec::{Transform, Type};
 use ottla_auth::Keys;
+use ottla_auth::secrets::is_topic_of_secrets;
 use ottla_formats::registry::HttpRegistry;
+use ottla_kafka::admin::TopicDescription;
 use ottla_pattern::JavaPattern;
 use ottla_service::common::BOOTSTRAP_SERVERS;
 use ottla_service::options;
@@ -31,8 +33,8 @@ Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog.
 add     makes a table of all that a topic holds, and waits until it has caught up
 list    shows each table's rows, files, lag and last error
 remove  stops writing a table, which stays readable; --purge also deletes it
-These three take --url URL (http://localhost:8181), --user NAME --password SECRET, --output json, and
---command-config FILE with basic.auth.user.info=NAME:SECRET and the keys ssl.*.";
+These three take --url URL (http://localhost:8181), -b HOST:PORT and --output json. They log in by the
+client properties of --command-config FILE or OTTLA_CONFIG, or by --user NAME, which asks for the password.";
 
 const COMMIT_MS: std::ops::RangeInclusive<u64> = 100..=86_400_000;
 
@@ -138,10 +140,15 @@ impl Settings {
     }
 
     /// Tells whether a name or pattern in the `topics` setting selects this topic. A topic whose
-    /// name begins with `_` is never selected by a pattern, only by its exact name.
-    pub(crate) fn selects_topic(&self, topic: &str) -> bool {
-        let matches =
-            |pattern: &JavaPattern| !topic.starts_with('_') && pattern.matches(topic) == Ok(true);
+    /// name begins with `_`, or that holds secrets, is selected only by its exact name. `all` has
+    /// the cluster's topics.
+    pub(crate) fn selects_topic(&self, topic: &str, all: &[TopicDescription]) -> bool {
+        let exists = |name: &str| all.iter().any(|topic| topic.name == name);
+        let matches = |pattern: &JavaPattern| {
+            !topic.starts_with('_')
+                && pattern.matches(topic) == Ok(true)
+                && !is_topic_of_secrets(topic, exists)
+        };
         self.patterns
             .iter()
             .any(|(text, pattern)| text == topic || !is_topic_name(text) && matches(pattern))
@@ -387,7 +394,10 @@ mod tests {
     fn a_name_is_no_pattern_and_a_pattern_takes_no_internal_topic() {
         let settings = read("topics=a.b,_audit,.*-events").unwrap();
         let wanted = ["a.b", "axb", "_audit", "web-events", "_web-events"]
-            .map(|topic| settings.selects_topic(topic));
+            .map(|topic| settings.selects_topic(topic, &[]));
         assert_eq!(wanted, [true, false, true, true, false]);
+
+        let selects = |line| read(line).unwrap().selects_topic("connect-configs", &[]);
+        assert!(!selects("topics=.*") && selects("topics=connect-configs"));
     }
 }

@@ -42,6 +42,9 @@ pub(crate) struct Entry {
     /// A user without Alter on the cluster has added it, so only its topic's schemas are read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restricted: bool,
+    /// The user who has added it, if the lake has logins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) added_by: Option<String>,
     /// The namespace and the name of a capture's table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) table: Option<[String; 2]>,

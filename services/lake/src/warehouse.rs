@@ -54,7 +54,7 @@ impl Warehouse {
     pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
         let given = WAREHOUSE.get(keys);
         if keys.written(WAREHOUSE.name).is_none() {
-            ottla_process::create_default_folder(given.as_ref())
+            ottla_process::private::create_default_folder(given.as_ref())
                 .map_err(|error| WAREHOUSE.blame(keys, format!("{given}: {error}")))?;
         }
 

@@ -133,7 +133,7 @@ impl Http {
                 {
                     tokio::time::sleep(READY_POLL).await;
                 }
-                report();
+                report(shared.brokers.cluster.has_logins());
             });
         }
     }

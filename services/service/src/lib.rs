@@ -17,6 +17,8 @@ pub mod duckdb;
 #[cfg(feature = "native")]
 mod http;
 pub mod key;
+#[cfg(feature = "native")]
+pub mod login;
 mod metrics;
 #[cfg(feature = "native")]
 pub mod options;

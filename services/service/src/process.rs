@@ -17,8 +17,9 @@ use crate::Metrics;
 const STACK_BYTES: usize = 16 << 20;
 
 static IS_SHUTTING_DOWN: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
-/// Called once `/ready` has succeeded. A supervisor's child sets it before it starts.
-pub static ON_READY: OnceLock<fn()> = OnceLock::new();
+/// Called once `/ready` has succeeded, with whether callers have to log in. A supervisor's child
+/// sets it before it starts.
+pub static ON_READY: OnceLock<fn(bool)> = OnceLock::new();
 static STARTED_MS: LazyLock<i64> = LazyLock::new(now_ms);
 
 /// Runs a server's work to its end. The first Ctrl-C or SIGTERM requests a [`shutdown`], and a

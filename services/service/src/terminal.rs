@@ -1,8 +1,8 @@
 //! Text for a terminal: aligned tables, counts, and users' text without its control characters.
 
-use std::borrow::Cow;
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
+pub use ottla_text::terminal::{escape, escape_lines};
 use unicode_width::UnicodeWidthStr as _;
 
 /// Formats rows as aligned columns, with the cells escaped. A heading that begins with `>` is
@@ -61,34 +61,6 @@ pub fn or_dash(value: Option<impl ToString>) -> String {
 pub fn pluralize(number: impl Display, noun: &str) -> String {
     let number = number.to_string();
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
-}
-
-/// Escapes the characters that would move a terminal's cursor or reverse its line. The escapes are
-/// JSON's, so a line of JSON keeps its meaning. A tab stays.
-pub fn escape(text: &str) -> Cow<'_, str> {
-    let is_obeyed = |letter: char| {
-        letter.is_control() && letter != '\t'
-            || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if !text.contains(is_obeyed) {
-        return text.into();
-    }
-
-    let mut escaped = String::new();
-    for letter in text.chars() {
-        match letter {
-            '\n' => escaped.push_str("\\n"),
-            '\r' => escaped.push_str("\\r"),
-            _ if is_obeyed(letter) => _ = write!(escaped, "\\u{:04x}", u32::from(letter)),
-            _ => escaped.push(letter),
-        }
-    }
-    escaped.into()
-}
-
-/// Escapes each line of a text, and keeps the line breaks.
-pub fn escape_lines(text: &str) -> String {
-    Vec::from_iter(text.lines().map(escape)).join("\n")
 }
 
 #[cfg(test)]

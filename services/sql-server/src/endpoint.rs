@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use ottla_auth::Keys;
 use ottla_link::http_client::{self, Client};
@@ -113,14 +112,6 @@ impl Endpoint {
     fn unreachable_error(&self, cause: impl std::fmt::Display) -> Error {
         Code::Unavailable.because(format!("{} cannot be reached: {cause}", self.url))
     }
-}
-
-/// Builds the `Authorization` header's value for HTTP Basic authentication.
-pub(crate) fn basic_authorization(user: &str, password: &str) -> String {
-    format!(
-        "Basic {}",
-        BASE64_STANDARD.encode(format!("{user}:{password}"))
-    )
 }
 
 /// A reader that splits a streamed HTTP body into lines of limited length.

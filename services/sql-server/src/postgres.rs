@@ -14,13 +14,15 @@ mod variables;
 mod wire;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::HeaderValue;
 use ottla_auth::Keys;
+use ottla_http::Ends;
 use ottla_http::connections::{self, Activity};
+use ottla_link::credentials::basic_authorization;
 use ottla_link::tls::Acceptor;
 use ottla_process::panics::contain_future;
 use ottla_process::seed;
@@ -105,7 +107,7 @@ impl Listener {
         &self,
         server: &Arc<Server>,
         stream: TcpStream,
-        client: IpAddr,
+        client: Ends,
         activity: Activity,
     ) -> Option<()> {
         let admitted = timeout(LOGIN_TIMEOUT, async {
@@ -151,7 +153,7 @@ impl Listener {
         &self,
         server: &Arc<Server>,
         wire: &mut MessageStream,
-        client: IpAddr,
+        client: Ends,
     ) -> Result<Option<(Context, BTreeMap<String, String>)>, PostgresError> {
         let startup = match wire.receive().await? {
             Frontend::Startup(startup) => startup,
@@ -196,8 +198,7 @@ impl Listener {
             .log_in_by_password(client, &user, &password)
             .await
             .map_err(crate::error::Error::from)?;
-        let login =
-            HeaderValue::try_from(crate::endpoint::basic_authorization(&user, &password)).ok();
+        let login = HeaderValue::try_from(basic_authorization(&user, &password)).ok();
         Ok(Some((
             server.context(caller, login.as_ref()),
             startup.parameters,

@@ -186,7 +186,7 @@ impl Server {
         let mut headers = HeaderMap::new();
         // ACLs go by the caller's address, and Connect lets only a caller on its machine name any
         // file.
-        if self.cluster.has_logins() || !caller.is_on_this_machine() {
+        if self.cluster.has_logins() || caller.local().is_none() {
             headers.extend(
                 HeaderValue::try_from(caller.forwarded()).map(|value| (header::FORWARDED, value)),
             );

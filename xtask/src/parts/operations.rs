@@ -22,6 +22,15 @@ pub fn gate(given: &Given) -> Outcome {
     )
 }
 
+pub fn access(given: &Given) -> Outcome {
+    run(unittest("env", "access")?, given.limit)?;
+    if !system::succeeds("unshare --mount --net losetup --find") {
+        phase::skip("access", "the ways to start need root and a loop device");
+        return Ok(());
+    }
+    run(unittest("unshare --mount --net", "starts")?, given.limit)
+}
+
 pub fn copies(given: &Given) -> Outcome {
     run(
         unittest(

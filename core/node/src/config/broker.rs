@@ -286,13 +286,16 @@ impl BrokerConfig {
         fixed.extend(settings);
 
         // A node with configured listeners may be one of several, so it opens no default port.
-        if !fixed.contains_key("listeners") {
+        let is_default = |setting: &Setting| setting.origin == Origin::SingleNode;
+        if fixed.get("listeners").is_none_or(is_default) {
             let address = Setting {
                 value: "127.0.0.1:2181".into(),
                 origin: Origin::SingleNode,
             };
             fixed.or_insert_with("ottla.zookeeper.listeners".into(), || address);
-            fixed.extend(listeners.map(|setting| ("listeners".into(), setting)));
+            if let Some(setting) = listeners {
+                fixed.or_insert_with("listeners".into(), || setting);
+            }
         }
 
         if !fixed.contains_key("node.id") {

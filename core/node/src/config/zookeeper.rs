@@ -8,6 +8,7 @@ use ottla_base::small_map::SmallMap;
 use ottla_protocol::Uuid;
 use sha2::{Digest as _, Sha256};
 
+use super::listener::is_loopback;
 use super::settings::{Origin, Setting};
 
 /// The listener at ZooKeeper's address, through which clients find controllers and brokers.
@@ -170,7 +171,7 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
         (
             "listeners",
             format!("PLAINTEXT://{own_host}:{own_port}"),
-            [host, port],
+            [port, host],
         ),
         ("advertised.listeners", told, advertised),
     ] {
@@ -354,7 +355,7 @@ pub fn controller_settings(
     let host = given
         .remove("clientPortAddress")
         .map_or_else(String::new, |host| host.value.trim().to_owned());
-    let mut port = given.remove("clientPort").map(|port| (host, port));
+    let mut port = given.remove("clientPort").map(|port| (host.clone(), port));
     let mut id = NODE_ID;
     let mut names = ZOOKEEPER_LISTENER.to_owned();
     let mut ensemble = None;
@@ -370,8 +371,13 @@ pub fn controller_settings(
         })?;
         id = NODE_ID + own.number;
         names = format!("{ENSEMBLE_LISTENER},{ZOOKEEPER_LISTENER}");
-        ensemble = Some(own.port);
-        port = port.or_else(|| own.client_port.clone());
+        let is_local = is_loopback(&host) && servers.iter().all(|one| is_loopback(&one.host));
+        let own_host = if is_local { &*own.host } else { "" };
+        ensemble = Some(format!("{own_host}:{}", own.port));
+        port = port.or_else(|| {
+            let (named, port) = own.client_port.clone()?;
+            Some((if named.is_empty() { host } else { named }, port))
+        });
 
         let voters = servers
             .iter()
@@ -390,7 +396,7 @@ pub fn controller_settings(
     })?;
     let mut listeners = format!("{ZOOKEEPER_LISTENER}://{host}:{}", port.value.trim());
     if let Some(ensemble) = ensemble {
-        listeners = format!("{ENSEMBLE_LISTENER}://:{ensemble},{listeners}");
+        listeners = format!("{ENSEMBLE_LISTENER}://{ensemble},{listeners}");
     }
 
     set("log.dirs", directory.value, directory.origin);

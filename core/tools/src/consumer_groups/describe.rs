@@ -216,7 +216,7 @@ impl Description {
     /// Prints the group's table of offsets, members or state, as the command selects. Warns on
     /// standard error if the group is empty or rebalancing.
     fn print(&self, cx: &mut ToolCx<'_>, command: &Command) {
-        let group = &self.group;
+        let group = crate::table::name(&self.group);
         match &*self.found.state {
             "Empty" => {
                 cx.output.stderr.push_str(&format!(

@@ -88,9 +88,8 @@ pub(crate) fn start(arguments: &[String], environment: &Environment) -> Result<R
         Step::Coordinator
     };
     let greeting = Output {
-        records: Vec::new(),
-        stdout: String::new(),
         stderr: command.warning.to_owned(),
+        ..Output::default()
     };
     let steps = ConsumerGroups {
         command,
@@ -250,7 +249,9 @@ impl ConsumerGroups {
         let states = self.command.states.is_some();
         if !types && !states {
             for [group, ..] in &listed {
-                cx.output.stdout.push_str(&format!("{group}\n"));
+                cx.output
+                    .stdout
+                    .push_str(&(crate::table::name(group) + "\n"));
             }
             return Ok(NextAction::Exit);
         }

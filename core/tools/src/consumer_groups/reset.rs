@@ -211,7 +211,7 @@ impl Reset {
             }
         };
         if !matches!(&*state, "Empty" | "Dead" | "") {
-            let group = &self.group;
+            let group = crate::table::name(&self.group);
             cx.output.stdout.push_str(&format!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"
             ));

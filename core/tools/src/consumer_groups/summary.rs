@@ -12,7 +12,7 @@ use crate::table::{Column, columns};
 pub(crate) fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> String {
     let names = deleted
         .iter()
-        .map(|group| format!("'{group}'"))
+        .map(|group| format!("'{}'", crate::table::name(group)))
         .collect::<Vec<_>>()
         .join(", ");
     if refused.is_empty() {
@@ -21,6 +21,7 @@ pub(crate) fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -
 
     let mut text = format!("\nError: Deletion of some {kind} groups failed:\n");
     for (group, refusal) in refused {
+        let group = crate::table::name(group);
         text.push_str(&format!(
             "* Group '{group}' could not be deleted due to: {refusal}\n"
         ));
@@ -53,7 +54,10 @@ pub(crate) fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
 /// added, and a non-empty list also filters the groups.
 pub(crate) fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
     let Some(states) = states else {
-        return groups.iter().map(|[id, ..]| format!("{id}\n")).collect();
+        return groups
+            .iter()
+            .map(|[id, ..]| crate::table::name(id) + "\n")
+            .collect();
     };
     groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));
     let mut rows = vec![vec!["GROUP".to_owned(), "STATE".to_owned()]];

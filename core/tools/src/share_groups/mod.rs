@@ -396,6 +396,7 @@ impl ShareGroups {
             _ if *view == View::Offsets => Ok(self.enter_step(Step::Starts)),
             _ => {
                 if is_empty {
+                    let id = crate::table::name(id);
                     output
                         .stderr
                         .push_str(&format!("\nShare group '{id}' has no active members.\n"));

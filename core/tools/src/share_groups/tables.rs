@@ -18,6 +18,7 @@ pub(crate) type Starts = BTreeMap<TopicPartition, DescribeShareGroupOffsetsRespo
 /// Formats the table of a share group's start offsets and lag, or a notice if it has none.
 pub(crate) fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
     if starts.is_empty() {
+        let id = crate::table::name(id);
         return format!("Share group '{id}' has no offset information.\n");
     }
 

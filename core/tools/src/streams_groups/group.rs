@@ -133,7 +133,7 @@ impl Group {
         if group.members.is_empty() {
             format!(
                 "\nError: Streams group '{}' has no active members.\n{table}",
-                group.group_id
+                crate::table::name(&group.group_id)
             )
         } else {
             table

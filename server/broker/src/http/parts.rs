@@ -4,6 +4,7 @@
 //! checks the client's login itself.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use super::console::{ConsoleState, Error};
 use super::lake;
 use super::rights::Rights;
 use crate::lag::Endpoint;
+use crate::security::warning::Reach;
 
 ottla_service::keys! {
     pub(crate) const URL_KEYS;
@@ -59,6 +61,8 @@ pub struct Parts {
     endpoints: Arc<[OnceLock<Endpoint>; PARTS.len()]>,
     /// The listeners that `ottla up` has started, in the same order.
     listeners: Arc<[OnceLock<String>; PARTS.len()]>,
+    /// Who can reach each port of those parts.
+    ports: Arc<[OnceLock<Vec<(Reach, u16)>>; PARTS.len()]>,
     /// The settings with the trust store for the parts' certificates.
     keys: Keys,
     bodies: Arc<Bodies>,
@@ -87,6 +91,7 @@ impl Parts {
         Ok(Self {
             endpoints: Arc::new(endpoints),
             listeners: Arc::default(),
+            ports: Arc::default(),
             keys,
             bodies: Arc::default(),
             starting: watch::Sender::default(),
@@ -113,6 +118,23 @@ impl Parts {
             _ = self.endpoints[index].set(endpoint);
         }
         _ = self.listeners[index].set(url);
+    }
+
+    /// Records the addresses that the service `name` has bound, for the start-up summary.
+    pub fn add_bound(&self, name: &str, addresses: &[SocketAddr], has_logins: bool) {
+        let reach = |address: &SocketAddr| (Reach::new(*address, has_logins), address.port());
+        if let Some(index) = PARTS.iter().position(|(own, ..)| *own == name) {
+            _ = self.ports[index].set(addresses.iter().map(reach).collect());
+        }
+    }
+
+    /// Returns who can reach each port of the services that are ready.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (Reach, u16)> {
+        self.ports
+            .iter()
+            .filter_map(OnceLock::get)
+            .flatten()
+            .copied()
     }
 
     /// Returns the name and the listener URL of each service that `ottla up` starts.
@@ -200,10 +222,14 @@ pub(super) async fn proxy_request(
         }
     }
 
-    // The part sees this machine as its client, for ACLs and for the files that a connector names.
-    if console.has_logins || !rights.is_on_this_machine() {
-        let forwarded = HeaderValue::try_from(rights.forwarded()).ok();
-        headers.extend(forwarded.map(|value| (header::FORWARDED, value)));
+    // The part sees this node as its client, for ACLs and for the files that a connector names.
+    match rights.local() {
+        Some(_) if !console.has_logins && head.method.is_safe() => {}
+        Some(local) if !console.has_logins => headers.extend([local.header()]),
+        _ => {
+            let forwarded = HeaderValue::try_from(rights.forwarded()).ok();
+            headers.extend(forwarded.map(|value| (header::FORWARDED, value)));
+        }
     }
     if name == lake::NAME
         && let Some(url) = lake::called_url(&head)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
-use ottla_http::{Caller, Refusal, hosts};
+use ottla_http::{Caller, LocalCaller, Refusal, hosts};
 use ottla_lag::Report;
 use ottla_node::broker::authorizer::{Operation, Resource};
 
@@ -17,7 +17,7 @@ pub(super) enum Rights {
     /// A client of a node, which checks its own copy of the ACLs.
     Visitor {
         pass: AdmittedClient,
-        is_on_this_machine: bool,
+        local: Option<LocalCaller>,
         forwarded: String,
     },
     /// A client of `ottla console`, which asks the cluster for permissions.
@@ -30,11 +30,11 @@ impl<S: Sync> FromRequestParts<S> for Rights {
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Refusal> {
         let of_node = || {
             let ConnectInfo(visit) = head.extensions.get::<ConnectInfo<ConnectionState>>()?;
-            let is_on_this_machine = hosts::is_on_this_machine(visit.caller.0, &head.headers);
+            let local = LocalCaller::of_request(visit.ends, &head.headers);
             let forwarded = hosts::forwarded(&hosts::addresses(visit.caller.0, &head.headers));
             Some(Self::Visitor {
                 pass: head.extensions.get::<Option<AdmittedClient>>()?.clone()?,
-                is_on_this_machine,
+                local,
                 forwarded,
             })
         };
@@ -58,13 +58,11 @@ impl Rights {
         }
     }
 
-    /// Tells whether the request comes from a client on the server's own machine.
-    pub(super) fn is_on_this_machine(&self) -> bool {
+    /// Returns the client, if it is on the server's own machine.
+    pub(super) fn local(&self) -> Option<&LocalCaller> {
         match self {
-            Self::Visitor {
-                is_on_this_machine, ..
-            } => *is_on_this_machine,
-            Self::Caller(caller) => caller.is_on_this_machine(),
+            Self::Visitor { local, .. } => local.as_ref(),
+            Self::Caller(caller) => caller.local(),
         }
     }
 

@@ -20,6 +20,7 @@ use crate::listeners::kafka::{Limits, Place};
 use crate::security::Security;
 use crate::security::listeners::HTTPS;
 use crate::security::pending_logins::PendingLogin;
+use ottla_http::Ends;
 use ottla_link::transport::Transport;
 
 /// A listener that accepts HTTP connections, with or without TLS, and enforces the connection
@@ -51,6 +52,7 @@ pub(crate) struct Caller(pub IpAddr);
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionState {
     pub(crate) caller: Caller,
+    pub(crate) ends: Ends,
     pub has_tls: bool,
     /// The user that the client's certificate names.
     pub(crate) certified: Option<User>,
@@ -95,6 +97,7 @@ impl Visitors {
             .idle_max()
             .map(|max| (max, Box::pin(sleep(max))));
         self.handshakes.spawn(async move {
+            let ends = Ends::of(&stream)?;
             let pending = security
                 .as_ref()
                 .map(|security| security.strangers.admit(host));
@@ -107,6 +110,7 @@ impl Visitors {
             };
             let visit = ConnectionState {
                 caller: Caller(host),
+                ends,
                 has_tls,
                 certified,
                 logged_in: Arc::default(),

@@ -9,6 +9,7 @@ use std::sync::{PoisonError, RwLock};
 
 use bytes::Bytes;
 use ottla_node::remote::StoreFailure;
+use ottla_process::private;
 
 use super::{Objects, Parts};
 
@@ -61,8 +62,8 @@ impl Directory {
     fn create(&self, path: &Path) -> io::Result<File> {
         let _kept = self.folders.read().unwrap_or_else(PoisonError::into_inner);
         fs::metadata(&self.root)?;
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        File::create(path)
+        path.parent().map_or(Ok(()), private::create_folder)?;
+        private::create_file(path)
     }
 }
 
@@ -76,7 +77,7 @@ impl Objects for Directory {
             fs::metadata(&self.root).map_err(|error| self.unavailable(error))?;
         }
 
-        let checked = fs::create_dir_all(&self.root).and_then(|()| {
+        let checked = private::create_folder(&self.root).and_then(|()| {
             Ok(rustix::fs::access(
                 &self.root,
                 rustix::fs::Access::WRITE_OK,

@@ -1,10 +1,11 @@
-//! The warning at the start about ports that are open to other machines.
+//! Who can reach a node's ports, and the warning at the start about those that are open.
 
+use std::fmt;
 use std::net::SocketAddr;
 
 use ottla_node::config::BrokerConfig;
 
-use super::listeners::SecuritySettings;
+use super::listeners::{ListenerSecurity, SecuritySettings};
 
 /// A port that the node listens on, with its name and whether it uses TLS. It is used to warn about
 /// unprotected ports.
@@ -13,6 +14,69 @@ pub(crate) struct Port {
     pub name: String,
     pub address: SocketAddr,
     pub has_tls: bool,
+}
+
+/// The callers that can use a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    Everyone,
+    Users,
+    ThisMachine,
+}
+
+impl Reach {
+    pub(crate) fn new(address: SocketAddr, asks_for_login: bool) -> Self {
+        match (address.ip().to_canonical().is_loopback(), asks_for_login) {
+            (true, _) => Self::ThisMachine,
+            (false, true) => Self::Users,
+            (false, false) => Self::Everyone,
+        }
+    }
+}
+
+impl fmt::Display for Reach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Everyone => "other machines, without a login",
+            Self::Users => "other machines, with a login",
+            Self::ThisMachine => "only this machine",
+        })
+    }
+}
+
+impl Port {
+    /// Returns the port's TLS and SASL settings, or `None` if it has none.
+    fn security<'a>(
+        &self,
+        config: &BrokerConfig,
+        settings: &'a SecuritySettings,
+    ) -> Option<&'a ListenerSecurity> {
+        let mut listeners = config.listeners.iter();
+        match listeners.find(|listener| listener.name == self.name) {
+            Some(listener) if self.has_tls || listener.security_protocol.has_sasl() => {
+                Some(settings.of(&self.name))
+            }
+            Some(_) => None,
+            None => settings.locked_front(),
+        }
+    }
+}
+
+/// Returns who can reach each port, with its number.
+pub(crate) fn reaches(
+    config: &BrokerConfig,
+    settings: &SecuritySettings,
+    ports: &[Port],
+) -> Vec<(Reach, u16)> {
+    let reach = |port: &Port| {
+        let security = port.security(config, settings);
+        let asks_for_login = security.is_some_and(ListenerSecurity::asks_for_login);
+        (
+            Reach::new(port.address, asks_for_login),
+            port.address.port(),
+        )
+    };
+    ports.iter().map(reach).collect()
 }
 
 /// Builds a warning about the ports that other machines can reach without encryption or
@@ -24,23 +88,17 @@ pub(crate) fn of(
 ) -> Option<String> {
     let mut faults = Vec::new();
     let mut lines = Vec::new();
-    for Port {
-        name,
-        address,
-        has_tls,
-    } in ports.iter().filter(|port| !port.address.ip().is_loopback())
-    {
+    for port in ports.iter().filter(|port| !port.address.ip().is_loopback()) {
+        let Port {
+            name,
+            address,
+            has_tls,
+        } = port;
         let listener = config
             .listeners
             .iter()
             .find(|listener| listener.name == *name);
-        let secured = match listener {
-            Some(listener) if *has_tls || listener.security_protocol.has_sasl() => {
-                Some(settings.of(name))
-            }
-            Some(_) => None,
-            None => settings.locked_front(),
-        };
+        let secured = port.security(config, settings);
         let takes_any_name = secured
             .and_then(|secured| secured.realm.as_ref())
             .is_some_and(|realm| realm.takes_unsigned_tokens());

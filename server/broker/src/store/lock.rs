@@ -4,8 +4,10 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use ottla_log::file_names::{DirName, PARTITION_METADATA};
 use ottla_node::config::BrokerConfig;
 use ottla_node::quorum::{self, FormatOptions, in_use};
+use ottla_process::private;
 use rustix::fs::FlockOperation;
 
 use super::FileStore;
@@ -24,9 +26,14 @@ impl DirectoryLocks {
     pub fn for_start(config: &BrokerConfig) -> Result<Self, String> {
         let take =
             |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
-        Self::for_node(config, take, || {
+        let locks = Self::for_node(config, take, || {
             quorum::check_start(&mut FileStore::for_reading(), config)
-        })
+        })?;
+        for directory in quorum::log_dirs(config) {
+            // The node reports a directory that it cannot use.
+            _ = make_contents_private(Path::new(&directory));
+        }
+        Ok(locks)
     }
 
     /// Locks all of a node's storage directories for formatting. Missing lock files are created
@@ -163,6 +170,26 @@ fn lock(directory: &str) -> Result<Result<File, String>, String> {
     }
 }
 
+/// Takes other users' permissions from the folders and files with records in a log directory. The
+/// directory itself may be the user's, so it keeps its mode.
+fn make_contents_private(directory: &Path) -> std::io::Result<()> {
+    if private::is_private(&directory.metadata()?) {
+        return Ok(());
+    }
+    for entry in directory.read_dir()? {
+        let entry = entry?;
+        let (name, path) = (entry.file_name(), entry.path());
+        let name = name.to_string_lossy();
+        let is_replica =
+            || DirName::parse(&name) != DirName::Other && path.join(PARTITION_METADATA).exists();
+        if name.starts_with(".ottla_") || name == "bootstrap.checkpoint" || is_replica() {
+            // A file of another user stays as it is.
+            _ = private::close(&path);
+        }
+    }
+    Ok(())
+}
+
 /// Creates a directory and its missing parents, synced so that they survive a power loss.
 fn create(directory: &Path) -> std::io::Result<()> {
     if directory.is_dir() {
@@ -173,6 +200,6 @@ fn create(directory: &Path) -> std::io::Result<()> {
         _ => Path::new("."),
     };
     create(parent)?;
-    std::fs::create_dir(directory)?;
+    private::create_folder(directory)?;
     File::open(parent)?.sync_all()
 }

@@ -37,6 +37,7 @@ use file::{FileDescriptor, Inner};
 use fresh::FreshCache;
 use open_files::OpenFiles;
 use ottla_log::store::{Entry, LogStore, StoreError, Volume};
+use ottla_process::private;
 use removals::Removals;
 pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
@@ -303,7 +304,9 @@ impl LogStore for FileStore {
     type Slice = Slice;
 
     fn create_dir(&mut self, path: &str) -> Result<(), StoreError> {
-        self.perform("create the directory", path, || fs::create_dir_all(path))
+        self.perform("create the directory", path, || {
+            private::create_folder(path)
+        })
     }
 
     fn modified_ms(&self, path: &str) -> Option<i64> {
@@ -350,7 +353,7 @@ impl LogStore for FileStore {
     fn create(&mut self, path: &str) -> Result<File, StoreError> {
         let path = normalize_path(path);
         let create = || {
-            fs::OpenOptions::new()
+            private::file_options()
                 .read(true)
                 .write(true)
                 .create_new(true)

@@ -4,9 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use axum::http::{self, header};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ottla_auth::{Keys, Mechanism};
-use ottla_link::credentials::Source;
+use ottla_auth::Keys;
+use ottla_link::credentials::{Source, authorization};
 use ottla_link::http_client;
 use ottla_link::link::Dialer;
 use ottla_link::tls::Connector;
@@ -98,11 +97,11 @@ impl WorkerClient {
                 .header(SIGNATURE, signature);
         }
 
-        // A leader on the same machine must not take the caller for a local one.
-        if request.is_restricted {
-            builder = builder.header(header::FORWARDED, "for=unknown");
-        }
+        // A leader on the same machine must not take the caller for this worker.
+        let users = (!request.is_restricted).then_some(&*request.local_users);
+        let (name, value) = ottla_http::users_header(users);
         builder
+            .header(name, value)
             .body(request.body)
             .map_err(|error| error.to_string())
     }
@@ -119,13 +118,6 @@ impl WorkerClient {
             return Ok(request.authorization.clone());
         };
 
-        let credentials = login.credentials().await?;
-        Ok(Some(match credentials.mechanism {
-            Mechanism::OAuthBearer => format!("Bearer {}", credentials.secret),
-            _ => format!(
-                "Basic {}",
-                BASE64_STANDARD.encode(format!("{}:{}", credentials.name, credentials.secret))
-            ),
-        }))
+        Ok(Some(authorization(&login.credentials().await?)))
     }
 }

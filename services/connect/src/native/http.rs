@@ -136,7 +136,12 @@ async fn authorize_request(
     request.content_type = header_value(head, "content-type");
     request.authorization = header_value(head, "authorization");
     request.signature = header_value(head, SIGNATURE_ALGORITHM).zip(header_value(head, SIGNATURE));
-    request.is_restricted = has_logins || !caller.is_on_this_machine();
+    let users = match caller.local() {
+        Some(local) if !has_logins && !head.method.is_safe() => local.users(),
+        _ => None,
+    };
+    request.is_restricted = users.is_none();
+    request.local_users = users.unwrap_or_default();
 
     let needed = if head.method.is_safe() {
         Operation::Describe

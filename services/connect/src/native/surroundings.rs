@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,8 +11,10 @@ use ottla_connect_api::{Catalogue, Properties};
 use ottla_link::providers::Providers;
 use ottla_service::common::PROVIDERS;
 
+use super::grants::Grants;
+use super::permissions::{self, RealPath};
 use crate::keys::FILE_ROOTS;
-use crate::worker::{Surroundings, provider_paths};
+use crate::worker::{Access, Author, NamedFile, Surroundings, provider_paths};
 
 /// The maximum size of a config provider's file, which is read on the worker's thread.
 const PROVIDED_BYTES_MAX: u64 = 8 << 20;
@@ -27,6 +29,7 @@ pub(super) struct HostEnvironment {
     worker: Properties,
     /// The directories of `ottla.connect.file.roots`, with symlinks resolved.
     roots: Vec<PathBuf>,
+    grants: Grants,
 }
 
 impl HostEnvironment {
@@ -47,7 +50,15 @@ impl HostEnvironment {
                 .into_iter()
                 .map(root)
                 .collect::<Result<_, _>>()?,
+            grants: Grants::new(keys),
         })
+    }
+
+    /// Checks that a path is under a root. A missing file is judged by its nearest existing
+    /// ancestor.
+    fn is_below_roots(&self, path: &str) -> bool {
+        let mut roots = self.roots.iter();
+        RealPath::of(path).is_some_and(|real| roots.any(|root| real.existing.starts_with(root)))
     }
 }
 
@@ -74,25 +85,25 @@ impl Surroundings for HostEnvironment {
         })
     }
 
-    /// Checks that a path is under a root. A missing file is judged by its nearest existing
-    /// ancestor.
-    fn is_below_roots(&self, path: &str) -> bool {
-        let Ok(path) = std::path::absolute(path) else {
-            return false;
+    fn allows(&self, file: &NamedFile, author: Author<'_>) -> bool {
+        let can_open = |users: &[u32]| {
+            let mut users = users.iter();
+            users.all(|user| permissions::can_open(*user, &file.path, file.access))
         };
-        let Some(existing) = path
-            .ancestors()
-            .find(|ancestor| ancestor.symlink_metadata().is_ok())
-        else {
-            return false;
-        };
+        file.access != Access::Any && self.is_below_roots(&file.path)
+            || match author {
+                Author::Remote => false,
+                Author::Local(users) => can_open(users),
+                Author::Store => self.grants.users_of(file).iter().any(|it| can_open(it)),
+            }
+    }
 
-        let is_name = |part| matches!(part, Component::Normal(_));
-        path.strip_prefix(existing)
-            .is_ok_and(|rest| rest.components().all(is_name))
-            && existing
-                .canonicalize()
-                .is_ok_and(|real| self.roots.iter().any(|root| real.starts_with(root)))
+    fn load_grants(&self, name: &str, in_use: &dyn Fn() -> Vec<NamedFile>) {
+        self.grants.load(name, in_use);
+    }
+
+    fn grant(&self, files: Vec<NamedFile>, users: &[u32]) {
+        self.grants.add(files, users);
     }
 
     fn secret(&self, length: usize) -> Option<Vec<u8>> {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ottla_auth::secrets::is_topic_of_secrets;
 use ottla_base::time::Instant;
 use ottla_client::consumer::{CommitId, CommittedOffset, GapCause, Rebalance};
 use ottla_client::{Consumer, ConsumerRecord, Producer, RecordId, Topics};
@@ -37,6 +38,8 @@ pub(super) struct Sink {
     dead_letters: Option<Client<Producer>>,
     /// `topics.regex`, and the metadata epoch at which it was last matched.
     pattern: Option<(JavaPattern, u64)>,
+    /// The worker's topic with the connectors' passwords, which no pattern selects.
+    config_topic: Option<String>,
     put_records: usize,
     /// The partitions that are open in the plugin.
     open: BTreeSet<TopicPartition>,
@@ -105,6 +108,7 @@ impl Sink {
             consumer,
             dead_letters: dead_letters.transpose().map_err(setting_error)?,
             pattern: pattern.map(|pattern| (pattern, 0)),
+            config_topic: scope.settings.config_topic().map(str::to_owned),
             put_records: keys
                 .number("max.poll.records", PUT_RECORDS)
                 .map_err(setting_error)?
@@ -322,9 +326,14 @@ impl Sink {
         };
         let session = self.consumer.session();
         if std::mem::replace(epoch, session.metadata_epoch()) != *epoch {
-            let topics = session.cluster().topics.iter();
-            let matching = topics
-                .filter(|(name, topic)| !topic.is_internal && pattern.matches(name) == Ok(true));
+            let topics = &session.cluster().topics;
+            let is_secret = |name: &str| {
+                self.config_topic.as_deref() == Some(name)
+                    || is_topic_of_secrets(name, |other| topics.contains_key(other))
+            };
+            let matching = topics.iter().filter(|(name, topic)| {
+                !topic.is_internal && pattern.matches(name) == Ok(true) && !is_secret(name)
+            });
             let names = matching.map(|(name, _)| name.clone()).collect();
             self.consumer.subscribe_to(names);
         }

@@ -5,7 +5,6 @@ use ottla_client::Producer;
 use ottla_client::producer::TransactionStatus;
 
 use super::Worker;
-use super::checks::expand;
 use super::requests::{ResponseCondition, Step, StepOutcome};
 use crate::clients::{ClientRole, ClientSettings, setting_error, transaction_error};
 use crate::io::{Client, Id};
@@ -56,10 +55,9 @@ impl Worker {
             .unwrap_or(0);
         Ok(StepOutcome::Step(Step::Fencing(Fencing {
             connector: name.to_owned(),
-            keys: self.settings.client_settings(
-                ClientRole::Admin,
-                &expand(&*self.surroundings, &stored.config)?,
-            ),
+            keys: self
+                .settings
+                .client_settings(ClientRole::Admin, &self.expand_stored(&stored.config)?),
             tasks_version: stored.tasks_version,
             // A single task fences its predecessor itself.
             left: if (earlier, stored.tasks.len()) == (1, 1) {

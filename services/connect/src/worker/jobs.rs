@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
 use ottla_base::tree::IntoTree as _;
-use ottla_connect_api::{Catalogue, Error, ErrorKind, Result};
+use ottla_connect_api::{Error, ErrorKind, Result};
 
-use super::checks::expand;
-use super::{Surroundings, Worker};
+use super::Worker;
+use super::files::{Author, Expander};
 use crate::group::Group;
 use crate::io::Io;
 use crate::job::Job;
@@ -124,10 +124,8 @@ impl Worker {
         }
 
         let config = &self.stores.state.config;
-        let may_start = self
-            .group
-            .as_ref()
-            .is_none_or(|group| group.has_caught_up(config));
+        let group = self.group.as_ref();
+        let may_start = self.has_grants && group.is_none_or(|group| group.has_caught_up(config));
 
         // Once this worker is out of the group, its jobs may be reassigned at any moment.
         let is_cut_off = self.group.as_ref().is_some_and(|group| !group.is_member());
@@ -156,14 +154,13 @@ impl Worker {
             }
 
             if may_start && slot.poll_start(&mut self.io, job) {
-                slot.start(
-                    &mut self.io,
-                    job,
-                    &self.stores.state.config,
-                    &self.catalogue,
-                    &*self.surroundings,
-                    exactly_once,
-                );
+                let expander = Expander {
+                    surroundings: &*self.surroundings,
+                    catalogue: &self.catalogue,
+                    has_providers: self.settings.has_providers(),
+                };
+                let config = &self.stores.state.config;
+                slot.start(&mut self.io, job, config, expander, exactly_once);
             }
 
             slot.report(
@@ -365,14 +362,13 @@ impl JobSlot {
     }
 
     /// Starts the connector or task with its stored configuration. Marks it as failed if a
-    /// placeholder or its class cannot be resolved.
+    /// placeholder or its class cannot be resolved, or if it names a file that it may not use.
     fn start(
         &mut self,
         io: &mut Io,
         job: &Job,
         config: &ConfigStore,
-        catalogue: &Catalogue,
-        surroundings: &dyn Surroundings,
+        expander: Expander<'_>,
         exactly_once: ExactlyOnce,
     ) {
         let Some(stored) = config
@@ -383,12 +379,13 @@ impl JobSlot {
             return;
         };
 
+        let catalogue = expander.catalogue;
         let plan = || -> Result<(RunConfig, bool)> {
-            let task_config = config
-                .task_config(job)
-                .map(|task| expand(surroundings, task))
+            let task = config.task_config(job);
+            let config = expander.connector(&stored, Author::Store)?;
+            let task_config = task
+                .map(|task| expander.task(task, &config, Author::Store))
                 .transpose()?;
-            let config = expand(surroundings, &stored)?;
             let connector = catalogue.connector(&config)?;
             let follows_group = job.task.is_some() && connector.is_exactly_once_by_default(&config);
             let plan = RunConfig {

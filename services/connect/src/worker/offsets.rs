@@ -5,7 +5,6 @@ use ottla_connect_api::{ConnectorKind, Properties, SourceOffset};
 use serde_json::json;
 
 use super::Worker;
-use super::checks::expand;
 use super::requests::{Step, StepOutcome};
 use super::sink_offsets::{self, SinkOffsets};
 use crate::io::Id;
@@ -55,7 +54,7 @@ impl Worker {
         name: &str,
         change: &OffsetsChange,
     ) -> Result<StepOutcome, RestError> {
-        let config = expand(&*self.surroundings, &self.connector(name)?.config)?;
+        let config = self.expand_stored(&self.connector(name)?.config)?;
         let is_change = *change != OffsetsChange::None;
         if is_change {
             self.check_stopped(name)?;

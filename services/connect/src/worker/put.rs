@@ -6,7 +6,6 @@ use ottla_connect_api::host::{self, Command, Event, Start};
 use ottla_connect_api::{Error, Properties, Validation};
 
 use super::Worker;
-use super::checks::expand;
 use super::requests::{PendingRequest, ResponseCondition, Step, StepOutcome};
 use crate::io::Id;
 use crate::passwords::{HIDDEN, PasswordKeys, Secrets};
@@ -60,28 +59,22 @@ impl Worker {
         has_changed
     }
 
-    /// Starts validating the connector configuration `given`, after replacing redacted secrets with
-    /// their stored values. With `is_patch`, `given` is merged into the stored configuration, and a
-    /// null value removes its key.
-    pub(super) fn begin_validation(
-        &mut self,
-        id: Id,
-        pending: &PendingRequest,
+    /// Returns the stored configuration of the connector that `given` names.
+    fn base_of(&self, given: &Patch) -> Option<&Arc<Properties>> {
+        let connectors = &self.stores.state.config.connectors;
+        Some(&connectors.get(name_in(given))?.config)
+    }
+
+    /// Builds the configuration that `given` asks for, with the stored values of redacted secrets.
+    /// With `is_patch`, `given` is merged into the stored configuration, and a null value removes
+    /// its key. Otherwise the keys with null values are returned too.
+    pub(super) fn merge(
+        &self,
         given: &Patch,
         is_patch: bool,
-    ) -> Result<StepOutcome, RestError> {
-        let name = given
-            .get("name")
-            .and_then(Option::as_deref)
-            .unwrap_or_default();
-        let base = self
-            .stores
-            .state
-            .config
-            .connectors
-            .get(name)
-            .map(|stored| Arc::clone(&stored.config));
-        let mut config = match &base {
+    ) -> Result<(Properties, Vec<String>), RestError> {
+        let name = name_in(given);
+        let mut config = match self.base_of(given) {
             Some(base) if is_patch => Properties::clone(base),
             None if is_patch => return Err(RestError::no_connector(name)),
             _ => Properties::new(),
@@ -101,12 +94,20 @@ impl Worker {
                 None => nulls.push(key),
             }
         }
+        Ok((config, nulls))
+    }
 
-        let expanded = if pending.request.is_restricted {
-            self.expand_restricted(&config)
-        } else {
-            expand(&*self.surroundings, &config)
-        };
+    /// Starts validating the configuration that [`Worker::merge`] builds.
+    pub(super) fn begin_validation(
+        &mut self,
+        id: Id,
+        pending: &PendingRequest,
+        given: &Patch,
+        is_patch: bool,
+    ) -> Result<StepOutcome, RestError> {
+        let base = self.base_of(given).cloned();
+        let (config, nulls) = self.merge(given, is_patch)?;
+        let expanded = self.expander().connector(&config, pending.request.author());
         let expanded = expanded.map_err(|error| {
             invalid_config_error([(error.key.as_deref().unwrap_or_default(), &*error.message)])
         })?;
@@ -281,6 +282,12 @@ impl Worker {
         };
         self.write_config(entries, ending)
     }
+}
+
+/// Returns the connector's name in a request's settings.
+fn name_in(given: &Patch) -> &str {
+    let name = given.get("name").and_then(Option::as_deref);
+    name.unwrap_or_default()
 }
 
 /// The last line of Java's validation error. It is omitted for a connector's file, since the worker

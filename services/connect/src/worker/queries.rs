@@ -4,7 +4,6 @@ use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::{ConnectorKind, KAFKA_VERSION, Properties};
 use serde_json::json;
 
-use super::checks::expand;
 use super::{Lifecycle, ROOT_LOGGER, Worker};
 use crate::job::Job;
 use crate::passwords::PasswordKeys;
@@ -243,7 +242,7 @@ impl Worker {
     /// Returns `source` or `sink`, or `unknown` if the connector's class cannot be resolved.
     pub(super) fn kind(&self, stored: &StoredConnector) -> &'static str {
         let of = |config: &Properties| self.catalogue.connector(config).map(|class| class.kind());
-        match of(&stored.config).or_else(|_| of(&expand(&*self.surroundings, &stored.config)?)) {
+        match of(&stored.config).or_else(|_| of(&self.expand_stored(&stored.config)?)) {
             Ok(ConnectorKind::Source) => "source",
             Ok(ConnectorKind::Sink) => "sink",
             Err(_) => "unknown",

@@ -4,7 +4,7 @@
 
 use ottla_auth::NEEDS_PERMISSION;
 use ottla_base::time::Instant;
-use ottla_connect_api::{ErrorKind, Properties};
+use ottla_connect_api::ErrorKind;
 
 use super::fencing::Fencing;
 use super::offsets::OffsetsCall;
@@ -104,6 +104,7 @@ impl Worker {
         let answer = route(&request).and_then(|route| self.admit(&request, &route).map(|()| route));
         let response = match answer {
             Ok(Route::Operation(operation)) => {
+                self.grant_files(&operation, &request);
                 return self.begin_operation(Origin::Caller(number), request, operation);
             }
             Ok(Route::Query(query)) => self.handle_query(&query),
@@ -153,25 +154,16 @@ impl Worker {
                     format!("The worker has {PENDING_MAX} requests under way. Try again later."),
                 ))
             }
-            Route::Operation(Operation::PutTasks(name, tasks)) => {
-                self.authorize_worker_request(request, name, tasks)
-            }
-            Route::Operation(Operation::Fence(name)) => {
-                self.authorize_worker_request(request, name, &[])
+            Route::Operation(Operation::PutTasks(..) | Operation::Fence(_)) => {
+                self.authorize_worker_request(request)
             }
             _ => Ok(()),
         }
     }
 
-    /// Authorises a REST request from another Connect worker about the connector `name`, by
-    /// verifying its signature. If the cluster does not sign requests, the caller's permissions are
-    /// checked instead, including access to the files that `tasks` refer to.
-    fn authorize_worker_request(
-        &self,
-        request: &Request,
-        name: &str,
-        tasks: &[Properties],
-    ) -> Result<(), RestError> {
+    /// Authorises a REST request from another Connect worker by verifying its signature. If the
+    /// cluster does not sign requests, the caller's permissions are checked instead.
+    fn authorize_worker_request(&self, request: &Request) -> Result<(), RestError> {
         let Some((cluster, group)) = self.settings.cluster.as_ref().zip(self.group.as_ref()) else {
             return Err(RestError::new(
                 500,
@@ -186,24 +178,6 @@ impl Worker {
                     403,
                     format!("{NEEDS_PERMISSION}Alter on the cluster"),
                 ));
-            }
-
-            // Nothing proves that a worker has sent these tasks, so their files are checked too.
-            if request.is_restricted {
-                for task in tasks {
-                    let mut merged = config
-                        .connectors
-                        .get(name)
-                        .map(|connector| Properties::clone(&connector.config))
-                        .unwrap_or_default();
-                    merged.extend(
-                        task.clone()
-                            .into_iter()
-                            .filter(|(key, _)| key != "connector.class"),
-                    );
-                    self.expand_restricted(&merged)
-                        .map_err(|error| RestError::new(403, error.message))?;
-                }
             }
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, LinkEffect};
-use ottla_connect::worker::{Effect, Input, Surroundings, Worker};
+use ottla_connect::worker::{Author, Effect, Input, NamedFile, Surroundings, Worker};
 use ottla_connect_api::host::InlineHost;
 use ottla_record::Compressors;
 use ottla_sim::{Program, ProgramEvent};
@@ -35,7 +35,7 @@ impl Surroundings for Plain {
         Ok(value.to_owned())
     }
 
-    fn is_below_roots(&self, _: &str) -> bool {
+    fn allows(&self, _: &NamedFile, _: Author<'_>) -> bool {
         true
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_auth::secrets::is_topic_of_secrets;
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::{Catalogue, Config, Context, Result};
 use ottla_kafka::admin::{
@@ -139,9 +140,16 @@ impl Flow {
         let replicas = self.target.replication_factor(&self.config, FACTOR)?;
         let mut copies = BTreeMap::new();
 
-        for (topic, count) in counts(&self.source)?
+        let here = counts(&self.source)?;
+        // A pattern does not select the services' secrets.
+        let is_kept_back = |topic: &String| {
+            is_topic_of_secrets(topic, |other| here.contains_key(other))
+                && !self.config.list("topics").contains(topic)
+        };
+        for (topic, count) in here
+            .clone()
             .into_iter()
-            .filter(|(topic, _)| self.is_copied(topic))
+            .filter(|(topic, _)| self.is_copied(topic) && !is_kept_back(topic))
         {
             let remote = self.policy.remote_topic(&topic);
             if self.policy.is_mistaken_for_heartbeats(&topic) {

@@ -5,11 +5,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_auth::login::Credentials;
-use ottla_auth::{Mechanism, oauth};
+use ottla_auth::{GRANTED_BY, Mechanism, oauth};
 use ottla_link::link::Dialer;
+use ottla_text::terminal::shell_word;
 use tokio::time::timeout;
 
 use super::{CLUSTER, Cluster, Operation, QUESTION_TIMEOUT, Refusal, ResourceKind};
+use crate::LocalCaller;
 
 /// The most topics or groups in one permission lookup.
 const NAMES_PER_QUESTION_MAX: usize = 1_000;
@@ -26,7 +28,7 @@ pub struct Caller {
     pub(super) credentials: Option<Credentials>,
     /// See [`crate::hosts::addresses`].
     pub(super) addresses: Vec<Option<IpAddr>>,
-    pub(super) is_on_this_machine: bool,
+    pub(super) local: Option<LocalCaller>,
     pub(super) outlasts_outage: bool,
     audit: Arc<Mutex<Audit>>,
 }
@@ -50,7 +52,7 @@ impl Caller {
             cluster,
             credentials: None,
             addresses,
-            is_on_this_machine: false,
+            local: None,
             outlasts_outage: false,
             audit,
         }
@@ -63,7 +65,8 @@ impl Caller {
             .filter_authorized(operation, ResourceKind::Cluster, [CLUSTER].into())
             .await?;
         if allowed.is_empty() {
-            Err(self.record_missing_permission(format!("{operation:?} on the cluster")))
+            let option = format!(" --cluster {operation:?}").to_lowercase();
+            Err(self.refuse(format!("{operation:?} on the cluster"), &option))
         } else {
             Ok(())
         }
@@ -71,12 +74,28 @@ impl Caller {
 
     /// Fails unless the caller's ACLs allow `operation` on the topic. The topic need not exist.
     pub async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result<(), Refusal> {
-        let allowed = self.topics_allowing(operation, [topic].into_iter()).await?;
-        if allowed.is_empty() {
-            Err(self.record_missing_permission(format!("{operation:?} on the topic {topic:.249}")))
-        } else {
-            Ok(())
+        self.need_on_topics(&[(operation, topic)]).await
+    }
+
+    /// Fails unless the caller has all of these permissions. The refusal names the first that it
+    /// lacks, and one command that grants all that it lacks.
+    pub async fn need_on_topics(&self, needs: &[(Operation, &str)]) -> Result<(), Refusal> {
+        let mut first = None;
+        let mut options = Vec::new();
+        for (operation, topic) in needs {
+            let allowed = self
+                .topics_allowing(*operation, [*topic].into_iter())
+                .await?;
+            if allowed.is_empty() {
+                let topic = format!("{topic:.TOPIC_NAME_MAX$}");
+                let option = format!(" {} {}", operation.grant_option(), shell_word(&topic));
+                if !options.contains(&option) {
+                    options.push(option);
+                }
+                first.get_or_insert_with(|| format!("{operation:?} on the topic {topic}"));
+            }
         }
+        first.map_or(Ok(()), |first| Err(self.refuse(first, &options.concat())))
     }
 
     /// Whether the caller has Alter on the cluster, with which it could grant itself everything.
@@ -142,9 +161,9 @@ impl Caller {
             .or_else(|| oauth::subject(&self.credentials.as_ref()?.secret))
     }
 
-    /// Tells whether the request comes from this machine, and not through a proxy.
-    pub fn is_on_this_machine(&self) -> bool {
-        self.is_on_this_machine
+    /// Returns the caller as one on this machine, unless it is elsewhere or behind a proxy.
+    pub fn local(&self) -> Option<&LocalCaller> {
+        self.local.as_ref()
     }
 
     /// Builds the `Forwarded` header that passes this caller's addresses on to another Ottla
@@ -214,12 +233,14 @@ impl Caller {
         tracing::info!(target: "audit", user, address, action, reason, "{outcome}");
     }
 
-    /// Builds the refusal for a missing permission, and remembers it for the audit log.
-    fn record_missing_permission(&self, permission: String) -> Refusal {
-        self.audit_state()
-            .lacked
-            .insert(Refusal::Lacks(permission))
-            .clone()
+    /// Builds the refusal for a missing permission, and remembers it for the audit log. `options`
+    /// are those of the `ottla user grant` that cures it.
+    fn refuse(&self, permission: String, options: &str) -> Refusal {
+        let user = self.user().unwrap_or_else(|| "USER".to_owned());
+        let command = format!("ottla user grant {}{options}", shell_word(&user));
+        let refusal = Refusal::Lacks(format!("{permission}{GRANTED_BY}{command}"));
+        self.audit_state().lacked = Some(Refusal::Lacks(permission));
+        refusal
     }
 
     /// Locks the request's audit state.

@@ -69,11 +69,7 @@ async fn remove(
 /// Requires Alter on the cluster for managing database captures. An ACL on a topic is not enough,
 /// since a capture adds topics that do not exist yet.
 async fn authorize(caller: &Caller) -> Result<(), Refusal> {
-    if caller.is_administrator().await? {
-        Ok(())
-    } else {
-        Err(Refusal::Lacks("Alter on the cluster".into()))
-    }
+    caller.need_on_cluster(Operation::Alter).await
 }
 
 /// Handles `GET /tables/{topic}/rows`, which streams a captured table's current rows as JSON lines.

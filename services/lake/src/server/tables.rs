@@ -17,7 +17,7 @@ use super::{ErrorResponse, Service, attach, json_response, parameter};
 use crate::error::Error;
 use crate::lake::{TopicOffsets, unknown_table_error};
 use crate::settings::RawSettings;
-use crate::state::{Phase, Status};
+use crate::state::{Entry, Phase, Status};
 
 type HandlerResult = Result<Response<Body>, ErrorResponse>;
 
@@ -106,23 +106,13 @@ async fn add(
         .map(|(key, value)| (key, text(value)))
         .into_map();
 
-    service.lake.state.catch_up().await.map_err(Error::from)?;
-    let exists = service.lake.state.read().entries.contains_key(&topic);
-    authorize(
-        &caller,
-        &topic,
-        if exists {
-            Operation::Write
-        } else {
-            Operation::Read
-        },
-    )
-    .await?;
-
+    authorize(&caller, &topic, &[]).await?;
     caller.audit_change(&format!("POST /tables {topic} {settings:?}"));
+    service.lake.state.catch_up().await.map_err(Error::from)?;
+    let is_administrator = caller.is_administrator().await?;
     let is_new = service
         .lake
-        .add(&topic, &settings, caller.is_administrator().await?)
+        .add(&topic, &settings, is_administrator, caller.user())
         .await?;
     service
         .answer(
@@ -147,10 +137,20 @@ async fn remove(
     uri: Uri,
 ) -> HandlerResult {
     let purge = parameter(uri.query().unwrap_or_default().as_bytes(), "purge");
-    authorize(&caller, &topic, Operation::Write).await?;
-    if purge.as_deref() == Some("true") {
-        authorize(&caller, &topic, Operation::Delete).await?;
-    }
+    service.lake.state.catch_up().await.map_err(Error::from)?;
+    let added_by = |entry: &Entry| entry.added_by.clone();
+    let owner = service
+        .lake
+        .state
+        .read()
+        .entries
+        .get(&topic)
+        .and_then(added_by);
+    // A table may have rows that its topic has lost, so only who added it purges it without Delete.
+    let is_own = owner.is_some() && owner == caller.user();
+    let needs_delete = purge.as_deref() == Some("true") && !is_own;
+    let further = Vec::from_iter(needs_delete.then_some(Operation::Delete));
+    authorize(&caller, &topic, &further).await?;
 
     caller.audit_change(&format!("DELETE {uri}"));
     let lake = Arc::clone(&service.lake);
@@ -163,7 +163,7 @@ async fn remove(
             )
         }
         Some("true") => {
-            let again = if lake.settings.selects_topic(&topic) {
+            let again = if lake.settings.selects_topic(&topic, &[]) {
                 " The key topics will make it anew."
             } else {
                 ""
@@ -184,14 +184,15 @@ async fn remove(
     Ok(json_response(StatusCode::OK, &json!({"message": message})))
 }
 
-/// Checks that the caller may change the topic's table: that needs Read and `operation` on the
-/// topic, or else Alter on the cluster.
-async fn authorize(caller: &Caller, topic: &str, operation: Operation) -> Result<(), Refusal> {
-    if !caller.is_administrator().await? {
-        caller.need_on_topic(Operation::Read, topic).await?;
-        caller.need_on_topic(operation, topic).await?;
+/// Checks that the caller may change the topic's table: that needs Read, Write and the `further`
+/// operations on the topic, or else Alter on the cluster.
+async fn authorize(caller: &Caller, topic: &str, further: &[Operation]) -> Result<(), Refusal> {
+    if caller.is_administrator().await? {
+        return Ok(());
     }
-    Ok(())
+    let operations = [Operation::Read, Operation::Write].iter().chain(further);
+    let needs = Vec::from_iter(operations.map(|operation| (*operation, topic)));
+    caller.need_on_topics(&needs).await
 }
 
 impl Service {

@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(15);
 
 #[derive(clap::Args)]
 pub(super) struct Brokers {
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,

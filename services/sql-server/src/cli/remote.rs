@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method, Response, header};
 use futures_util::StreamExt as _;
+use ottla_auth::Keys;
+use ottla_service::command::read_keys;
+use ottla_service::login::{LoginOptions, kafka_authorization};
 use ottla_sql::executor::Session;
 use ottla_sql::syntax::Piece;
 use serde::Deserialize;
@@ -12,7 +15,7 @@ use serde_json::{Value as Json, json};
 use tokio::sync::oneshot;
 
 use super::shell::StatementResult;
-use crate::endpoint::{Endpoint, Lines, basic_authorization};
+use crate::endpoint::{Endpoint, Lines};
 use crate::error::{Code, Error, Result};
 use crate::rest::{DELIMITED, FIRST_LINE, NOTICES, WITH_COLUMNS};
 use crate::rows::{Item, Output, QueryKind, Row};
@@ -25,14 +28,25 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(clap::Args)]
 pub(super) struct Login {
-    #[arg(long, short, requires = "password")]
-    user: Option<String>,
-    #[arg(long, short, requires = "user")]
-    password: Option<String>,
+    #[command(flatten)]
+    user: LoginOptions,
     #[arg(long, short, conflicts_with = "user")]
     token: Option<String>,
-    #[arg(long, value_name = "FILE")]
-    config_file: Option<String>,
+    #[arg(long, value_name = "FILE", alias = "config-file")]
+    command_config: Option<String>,
+}
+
+impl Login {
+    /// Returns the client's properties, and the `Authorization` header that is meant for the server.
+    pub(super) fn read(&self) -> Result<(Keys, Option<String>), String> {
+        let keys = self.command_config.as_deref().map(read_keys).transpose()?;
+        let keys = keys.unwrap_or_default();
+        let authorization = match &self.token {
+            Some(token) => Some(format!("Bearer {token}")),
+            None => self.user.authorization(&keys)?,
+        };
+        Ok((keys, authorization))
+    }
 }
 
 /// The shell's backend that sends statements to a server's REST API.
@@ -57,49 +71,32 @@ struct Aside<'a> {
 
 impl RemoteBackend {
     /// Creates a client for the SQL server at `url`, and requests `/info` to check that the server
-    /// is reachable and accepts `login`.
-    pub(super) async fn connect(url: &str, login: &Login) -> Result<Self, String> {
-        let keys = login
-            .config_file
-            .as_deref()
-            .map(ottla_service::command::read_keys)
-            .transpose()?
-            .unwrap_or_default();
+    /// is reachable and accepts the login. Without an `authorization`, a server that asks for a
+    /// login gets the Kafka login in `keys`.
+    pub(super) async fn connect(
+        url: &str,
+        keys: &Keys,
+        authorization: Option<String>,
+    ) -> Result<Self, String> {
         let url = if url.contains("://") {
             url.to_owned()
         } else {
             format!("http://{url}")
         };
-        let server = Endpoint::new(&url, &keys)?;
-        let basic = login
-            .user
-            .as_ref()
-            .zip(login.password.as_ref())
-            .map(|(user, password)| basic_authorization(user, password));
-        let bearer = login.token.as_ref().map(|token| format!("Bearer {token}"));
-        let of_file = keys
-            .get("basic.auth.user.info")
-            .and_then(|login| login.split_once(':'))
-            .map(|(user, password)| basic_authorization(user, password));
-
-        let mut headers = HeaderMap::new();
-        if let Some(login) = basic.or(bearer).or(of_file) {
-            let login = HeaderValue::try_from(login).map_err(|_| "--token: it is not a token")?;
-            headers.insert(header::AUTHORIZATION, login);
+        let mut remote = Self {
+            server: Endpoint::new(&url, keys)?,
+            headers: HeaderMap::new(),
+        };
+        let has_own_login = authorization.is_some();
+        let mut info = remote.log_in(authorization).await?;
+        if !has_own_login && matches!(info, Ok((401, _))) {
+            info = remote.log_in(kafka_authorization(keys)).await?;
         }
 
-        let remote = Self { server, headers };
-        let info = remote
-            .server
-            .request(Method::GET, "/info", &remote.headers, &Json::Null);
-        match remote
-            .server
-            .call(info.map_err(|error| error.message)?, CONNECT_TIMEOUT)
-            .await
-        {
+        match info {
             Ok((200, _)) => Ok(remote),
             Ok((401, _)) => Err(format!(
-                "{url} needs the login of a Kafka user: see --user and --password"
+                "{url} needs the login of a Kafka user: give --command-config FILE, or --user NAME"
             )),
             Ok((status, body)) => {
                 Err(ottla_sql::printer::shown(&response_error(status, &body).message).into_owned())
@@ -108,6 +105,19 @@ impl RemoteBackend {
                 "{error}\nStart a server by ksql-server-start, or ask without one: ottla sql"
             )),
         }
+    }
+
+    /// Sends this `Authorization` header from now on, and returns the response to `/info`.
+    async fn log_in(&mut self, login: Option<String>) -> Result<Result<(u16, Json)>, String> {
+        if let Some(login) = login {
+            let login = HeaderValue::try_from(login).map_err(|_| "--token: it is not a token")?;
+            self.headers.insert(header::AUTHORIZATION, login);
+        }
+        let info = self
+            .server
+            .request(Method::GET, "/info", &self.headers, &Json::Null);
+        let info = info.map_err(|error| error.message)?;
+        Ok(self.server.call(info, CONNECT_TIMEOUT).await)
     }
 
     /// Executes the SQL statement `piece` on the server. A query is sent to `/query-stream`, and

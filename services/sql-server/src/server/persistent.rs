@@ -13,6 +13,7 @@ use ottla_base::backoff::Backoff;
 use ottla_base::tree::IntoTree as _;
 use ottla_kafka::ErrorCode;
 use ottla_process::panics::{contain, failpoint};
+use ottla_process::private;
 use ottla_process::tasks::spawn;
 use ottla_process::{now_ms, warn_once};
 use ottla_service::Metrics;
@@ -86,7 +87,7 @@ impl PersistentQueries {
         // Two servers on one machine cannot share their stores.
         let default = || {
             // The folder that cannot be created is reported below.
-            _ = ottla_process::create_default_folder(Path::new("data-sql"));
+            _ = private::create_default_folder(Path::new("data-sql"));
             Path::new("data-sql").join(authority.replace(':', "-"))
         };
         let root = config
@@ -102,7 +103,9 @@ impl PersistentQueries {
                 directory.display()
             )
         };
-        std::fs::create_dir_all(&directory).map_err(failed)?;
+        private::create_folder(&directory).map_err(failed)?;
+        // A folder of another user stays as it is.
+        _ = private::close(&directory);
 
         let base = config
             .replicas

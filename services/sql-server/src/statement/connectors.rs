@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use axum::http::Method;
-use ottla_http::Operation;
+use axum::http::{Method, header};
+use ottla_http::{LocalCaller, Operation};
 use ottla_sql::entity::{items, text, warning};
 use ottla_sql::syntax::{Literal, Property};
 use serde_json::{Value as Json, json};
@@ -156,12 +156,12 @@ async fn get(context: &Context, path: &str) -> Result<Json> {
 async fn call(context: &Context, method: Method, path: &str, body: &Json) -> Result<Option<Json>> {
     let access = context.require_server()?;
     let connect = &access.server.config.connect;
-    let answer = connect
-        .call(
-            connect.request(method, path, &access.headers, body)?,
-            PATIENCE,
-        )
-        .await;
+    let mut headers = access.headers.clone();
+    if !headers.contains_key(header::FORWARDED) && !method.is_safe() {
+        headers.extend(access.caller.local().map(LocalCaller::header));
+    }
+    let request = connect.request(method, path, &headers, body)?;
+    let answer = connect.call(request, PATIENCE).await;
     let advised =
         |error| Code::Unavailable.because(format!("Kafka Connect (ksql.connect.url): {error}"));
     let (code, body) = match answer.map_err(advised)? {

@@ -49,30 +49,29 @@ pub(super) async fn check(context: &Context, after: &Catalog, effects: &[Effect]
         }
     }
 
-    for (operation, topic) in needs {
-        // A refusal names no topic that the caller may not see.
+    // A refusal names no topic that the caller may not see, unless the statement has named it.
+    let new = after.sources();
+    let new = new.filter(|source| before.source(&source.name).is_none());
+    let named = Vec::from_iter(new.map(|source| source.topic.as_str()));
+    for (_, topic) in needs.iter().filter(|(_, topic)| !named.contains(topic)) {
         if context.need_on_topic(Describe, topic).await.is_err() {
             context.need_on_cluster(Alter).await?;
         }
-        context.need_on_topic(operation, topic).await?;
     }
-    Ok(())
+    let caller = &context.require_server()?.caller;
+    Ok(caller.need_on_topics(&needs).await?)
 }
 
-/// Returns the topic permissions needed to change the catalogue from `before` to `after`. Changing
-/// or removing an entry needs Write as well as Read. Otherwise any reader of a topic could
-/// terminate its owners' queries.
+/// Returns the topic permissions needed to change the catalogue from `before` to `after`. All users
+/// share the catalogue, so adding, changing or removing an entry needs Write as well as Read.
 fn required_permissions<'a>(before: &'a Catalog, after: &'a Catalog) -> Vec<(Operation, &'a str)> {
     let mut needs = Vec::new();
-    for (own, other, is_removal) in [(before, after, true), (after, before, false)] {
+    for (own, other) in [(before, after), (after, before)] {
         for source in own
             .sources()
             .filter(|source| other.source(&source.name) != Some(source))
         {
-            needs.push((Read, source.topic.as_str()));
-            if is_removal {
-                needs.push((Write, source.topic.as_str()));
-            }
+            needs.extend([Read, Write].map(|operation| (operation, source.topic.as_str())));
         }
 
         for query in own
@@ -85,9 +84,7 @@ fn required_permissions<'a>(before: &'a Catalog, after: &'a Catalog) -> Vec<(Ope
                     .iter()
                     .map(|source| (Read, source.topic.as_str())),
             );
-            if is_removal || query.writes_sink() {
-                needs.push((Write, query.sink.topic.as_str()));
-            }
+            needs.push((Write, query.sink.topic.as_str()));
         }
     }
     needs

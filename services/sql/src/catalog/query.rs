@@ -258,6 +258,8 @@ impl PersistentQuery {
     /// A stream's partition without a committed offset is read from its start, since it is newer
     /// than the query. For `latest`, the offsets of the statement have to be committed first.
     pub fn build(&self, environment: &Environment) -> Result<Job> {
+        // The query may have come through the command topic, and not from a statement.
+        crate::topics::check_writable(&self.sink.topic)?;
         Job::persistent(&self.plan()?, self, environment)
     }
 

@@ -277,7 +277,9 @@ impl Settings {
                 rule("ksql.fail.on.production.error", true),
             );
 
+        // Whoever writes to the command topic could store an address or a file, which SET refuses.
         self.iter()
+            .filter(|(key, _)| Self::is_known(key))
             .filter(|(key, _)| {
                 !key.starts_with("ksql.") && !key.starts_with("ottla.sql.") && !is_ignored(key)
             })

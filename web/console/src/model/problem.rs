@@ -65,7 +65,7 @@ impl Problem {
     pub(crate) fn from_http_error(status: u16, message: &str) -> Self {
         let acl = message
             .strip_prefix(ottla_auth::NEEDS_PERMISSION)
-            .and_then(Acl::parse);
+            .and_then(|rest| Acl::parse(rest.split(ottla_auth::GRANTED_BY).next()?));
         match acl {
             Some(acl) if status == 403 => Self::Denied(acl),
             _ => Self::Http(status, message.to_owned()),
@@ -190,7 +190,7 @@ mod tests {
         let refused =
             |words| Problem::from_http_error(403, &format!("this needs the permission {words}"));
         assert_eq!(
-            refused("Alter on the cluster"),
+            refused("Alter on the cluster. An administrator grants it by: ottla user grant kim"),
             Problem::Denied(Acl::cluster("Alter"))
         );
         assert_eq!(

@@ -7,8 +7,8 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::LinkEffect;
 use ottla_connect::worker::{
-    Effect, Input, JobOverview, Mode, Request, Response, Settings, Surroundings, Unreachable,
-    Worker,
+    Author, Effect, Input, JobOverview, Mode, NamedFile, Request, Response, Settings, Surroundings,
+    Unreachable, Worker,
 };
 use ottla_connect_api::Catalogue;
 use ottla_playground::parts::{Command, Process, absolute};
@@ -330,7 +330,7 @@ impl Surroundings for BrowserEnvironment {
         Ok(value.to_owned())
     }
 
-    fn is_below_roots(&self, _: &str) -> bool {
+    fn allows(&self, _: &NamedFile, _: Author<'_>) -> bool {
         true
     }
 

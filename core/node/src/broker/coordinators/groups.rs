@@ -75,6 +75,16 @@ impl PartitionCoordinator for GroupCoordinator {
         self.set_metadata(now, published);
     }
 
+    fn group_of(record: &GroupRecord) -> Option<&str> {
+        match record {
+            GroupRecord::OffsetCommit { key, .. } => Some(&key.group),
+            GroupRecord::GroupMetadata { group, .. } | GroupRecord::Modern { group, .. } => {
+                Some(group)
+            }
+            GroupRecord::Other { .. } => None,
+        }
+    }
+
     fn is_lost(planted: Planted, record: &GroupRecord) -> bool {
         planted.is(Mutation::CommitNotAppended)
             && matches!(record, GroupRecord::OffsetCommit { .. })

@@ -61,6 +61,10 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     }
     /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
+    /// Returns the group that a record belongs to, for the log.
+    fn group_of(_record: &Self::Record) -> Option<&str> {
+        None
+    }
     /// Tells whether to acknowledge a write without appending it, a deliberate bug that tests the
     /// simulation's checks. It is false unless `_planted` enables that bug. `_record` is the
     /// write's first record.
@@ -167,9 +171,18 @@ impl<S: LogStore, C: PartitionCoordinator> CoordinatorLog<'_, '_, S, C> {
             });
         }
 
-        let base_offset = self
-            .partition
-            .append(self.cx, &batch.build(self.cx.compressors))?;
+        let batch = batch.build(self.cx.compressors);
+        let appended = self.partition.append(self.cx, &batch);
+        if appended == Err(ErrorCode::MessageTooLarge)
+            && let Some(group) = records.first().and_then(C::group_of)
+        {
+            self.cx.traces.fault(TraceEvent::GroupTooLarge {
+                group: group.to_owned(),
+                bytes: batch.len(),
+                bytes_max: self.partition.log().config().max_message_bytes,
+            });
+        }
+        let base_offset = appended?;
         self.grown.push(self.partition.id());
         let high_watermark = if planted.is(Mutation::CommitAcknowledgedAlone) {
             self.partition.log().log_end_offset()

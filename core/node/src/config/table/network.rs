@@ -16,7 +16,8 @@ keys! { KEYS: Broker, internal = false;
     "inter.broker.listener.name" String = null, Any, Medium, ReadOnly, Honoured;
     /// Which security protocol each listener uses.
     "listener.security.protocol.map" String = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Any, Low, PerBroker, Honoured;
-    /// Addresses to listen on, as `NAME://host:port`; no host means every interface. Controller
+    /// Addresses to listen on, as `NAME://host:port`; no host means every interface. Unset, a node
+    /// binds loopback unless its other settings name another host. Controller
     /// listeners and advertised addresses change only with a restart.
     "listeners" List = "PLAINTEXT://:9092", DistinctNonEmpty, High, PerBroker, Honoured;
     /// Maximum number of new connections per second.

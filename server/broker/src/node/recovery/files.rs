@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_node::config::{self, BrokerConfig};
 use ottla_node::recovery::Step;
+use ottla_process::private;
 
 /// Exists while a recovery has written a part of its files.
 pub(super) const UNFINISHED: &str = "ottla-recovering-v1";
@@ -58,7 +59,7 @@ pub(super) fn execute_step(step: &Step, backup: &Path) -> Result<(), String> {
 /// Copies a folder's files into a folder of the same name under `backup`, and syncs them.
 fn back_up_folder(folder: &Path, backup: &Path) -> io::Result<()> {
     let copy = backup.join(folder.file_name().unwrap_or_default());
-    fs::create_dir_all(&copy)?;
+    private::create_folder(&copy)?;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.file_type()?.is_file() {
@@ -75,9 +76,9 @@ fn back_up_folder(folder: &Path, backup: &Path) -> io::Result<()> {
 
 /// Writes a file atomically and durably, through a temporary file.
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    path.parent().map_or(Ok(()), private::create_folder)?;
     let temporary = path.with_file_name("ottla-recover.tmp");
-    let mut file = File::create(&temporary)?;
+    let mut file = private::create_file(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(temporary, path).and_then(|()| sync_parents(path))

@@ -3,9 +3,8 @@
 //! The files outlast their writer only if it stops cleanly, and leaves a [`Checkpoint`].
 
 use std::collections::HashMap;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -257,10 +256,7 @@ impl Directory {
     /// If another writer holds the lock, tries the path with `-next` appended, and so on.
     fn lock_and_clear(own: &Path) -> io::Result<Self> {
         let state_dir = own.parent().unwrap_or(own);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(state_dir)?;
+        ottla_process::private::create_folder(state_dir)?;
         delete_abandoned(state_dir)?;
 
         let mut path = own.to_owned();

@@ -29,9 +29,7 @@ pub(super) fn lake_command(verb: &str, topic: &str) -> Command {
         .word(topic)
         .option("--url", format!("{}lake", server.api));
     match &server.user {
-        Some(user) => command
-            .option("--user", user.trim_start_matches("User:"))
-            .option("--password", "…"),
+        Some(user) => command.option("--user", user.trim_start_matches("User:")),
         None => command,
     }
 }
