@@ -192,7 +192,8 @@ impl Folder {
     }
 
     /// Writes the administrator's login: `admin.password` and `admin.properties` for tools, and
-    /// `server.secrets` for nodes. Returns the matching TLS and SASL settings to add to `server.properties`.
+    /// `server.secrets` for nodes. Returns the matching TLS and SASL settings to add to
+    /// `server.properties`.
     fn settings(&self, host: &str) -> Outcome<String> {
         const MODULES: &str = "org.apache.kafka.common.security";
         let password = self

@@ -22,15 +22,13 @@ use ottla_tools::STORAGE;
 use self::variables::Variables;
 use crate::output::{print_failure, print_success};
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
-use crate::serve;
+use crate::serve::{self, IN_CONTAINER};
 use crate::tools;
 use ottla_broker::node::joining;
 use ottla_broker::security::listeners;
 use ottla_link::link::Dialer;
 use ottla_process::{private, text};
 
-/// The environment variable with which a file without `listeners` means every interface.
-pub(crate) const IN_CONTAINER: &str = "OTTLA_IN_CONTAINER";
 /// The image's default files. They are not specific to a container, so variables replace them.
 const OWN_FILES: [&str; 4] = [
     include_str!("../deploy/image/server.properties"),

@@ -142,8 +142,8 @@ fn options_for_brokers(
     Ok(added)
 }
 
-/// Points a command that calls a service at its cluster, unless the arguments give a URL. The URL is
-/// the property `key` of the command's own file or of the default cluster's, and is prepended as
+/// Points a command that calls a service at its cluster, unless the arguments give a URL. The URL
+/// is the property `key` of the command's own file or of the default cluster's, and is prepended as
 /// `url_option`. Without that property, only the cluster of `ottla up` has a known URL.
 fn with_default_url(
     key: &str,

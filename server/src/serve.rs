@@ -10,10 +10,12 @@ use ottla_link::providers;
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 use ottla_process::text;
 
-use crate::container::IN_CONTAINER;
 use crate::help::SERVERS;
 use crate::output::{print_failure, print_success};
 use crate::{data_folder, java_options};
+
+/// The environment variable with which a file without `listeners` means every interface.
+pub(crate) const IN_CONTAINER: &str = "OTTLA_IN_CONTAINER";
 
 /// The parsed arguments of `ottla server`.
 #[derive(Debug, Default, PartialEq, Eq)]

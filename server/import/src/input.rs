@@ -212,7 +212,8 @@ pub(crate) fn too_large_error(line: u64) -> io::Error {
     invalid_data_error(line, sentence)
 }
 
-/// Yields the lines of a text without their endings, and fails at one that is too long for a record.
+/// Yields the lines of a text without their endings, and fails at one that is too long for a
+/// record.
 pub(crate) fn lines(mut text: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
     (1..).map_while(move |number| {
         let mut rest = (&mut text).take(RECORD_BYTES_MAX);

@@ -1,8 +1,8 @@
 //! The checks against cross-site requests.
 //!
 //! A browser lets any page on the internet send requests to a local port. So a request is served
-//! only if its `Host` is a name that no other site can point here (DNS rebinding), and its `Origin`,
-//! if it has one, is that host and port.
+//! only if its `Host` is a name that no other site can point here (DNS rebinding), and its
+//! `Origin`, if it has one, is that host and port.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -113,8 +113,8 @@ pub fn users_header(users: Option<&[u32]>) -> (HeaderName, HeaderValue) {
     }
 }
 
-/// Parses an address of `/proc/net/tcp` or `tcp6`: words of 32 bits in the machine's byte order, and
-/// a port, all in hexadecimal.
+/// Parses an address of `/proc/net/tcp` or `tcp6`: words of 32 bits in the machine's byte order,
+/// and a port, all in hexadecimal.
 fn parse_address(text: &str) -> Option<SocketAddr> {
     let (words, port) = text.split_once(':')?;
     let mut bytes = Vec::new();

@@ -188,7 +188,8 @@ impl StreamThread {
 
     /// Starts the next phase of a commit and returns it. `writes` is the phase whose records were
     /// just acknowledged. Without a transaction, a commit writes output records, changelog values,
-    /// changelog tombstones and a backup of the offsets, in that order. It then commits the offsets.
+    /// changelog tombstones and a backup of the offsets, in that order. It then commits the
+    /// offsets.
     fn step_after(&mut self, writes: Writes) -> Commit {
         match writes {
             Writes::Outputs => {

@@ -37,7 +37,8 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Returns the client's properties, and the `Authorization` header that is meant for the server.
+    /// Returns the client's properties, and the `Authorization` header that is meant for the
+    /// server.
     pub(super) fn read(&self) -> Result<(Keys, Option<String>), String> {
         let keys = self.command_config.as_deref().map(read_keys).transpose()?;
         let keys = keys.unwrap_or_default();

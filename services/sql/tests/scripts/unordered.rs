@@ -301,7 +301,8 @@ fn take(rows: &mut Vec<Json>, row: &Json) -> bool {
         .is_some()
 }
 
-/// Compares integers exactly, and doubles but for the rounding that the order of their terms causes.
+/// Compares integers exactly, and doubles but for the rounding that the order of their terms
+/// causes.
 fn are_alike(left: &Json, right: &Json) -> bool {
     match (left, right, left.as_f64().zip(right.as_f64())) {
         (Json::Array(left), Json::Array(right), _) => {

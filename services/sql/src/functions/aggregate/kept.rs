@@ -287,7 +287,8 @@ impl Aggregator for TopK {
 #[derive(Debug)]
 pub(super) struct ValueCounts {
     is_histogram: bool,
-    /// Whether the state is sorted by value. A stored one is in any order, and is read whole anyway.
+    /// Whether the state is sorted by value. A stored one is in any order, and is read whole
+    /// anyway.
     is_sorted: bool,
 }
 
