@@ -6,6 +6,7 @@ import pty
 import re
 import shlex
 import subprocess
+import time
 import unittest
 
 import requests
@@ -39,10 +40,14 @@ class Up:
         self.process.wait(PATIENCE_S)
 
     def ottla(self, *arguments: str, code: int = 0) -> str:
-        return self.place.run(OTTLA, *arguments, "-b", self.broker, code=code)
+        return str(self.place.run(OTTLA, *arguments, "-b", self.broker, code=code))
 
     def status(self, name: str) -> str:
-        return requests.get(f"{self.urls['connect']}/connectors/{name}/status", timeout=PATIENCE_S).text
+        url = f"{self.urls['connect']}/connectors/{name}/status"
+        return str(requests.get(url, timeout=PATIENCE_S).text)
+
+    def until_refused(self, name: str) -> None:
+        until(f"{name} is refused", lambda: "nobody on this worker" in self.status(name))
 
     def put(self, name: str, config: dict[str, str]) -> None:
         url = f"{self.urls['connect']}/connectors/{name}/config"
@@ -79,7 +84,7 @@ class ConnectorsFiles(unittest.TestCase):
                 it.stop()
                 it.start()
             for name in "reader", "writer":
-                until(f"{name} is refused", lambda name=name: "nobody on this worker" in it.status(name))
+                it.until_refused(name)
             until("the named file is read", lambda: it.status("named").count("RUNNING") == 2)
         lacks(it.ottla("topic", "list"), "private")
 
@@ -101,7 +106,7 @@ class ConnectorsFiles(unittest.TestCase):
 
         def call(method: str, url: str, body: object) -> str:
             options = ["-sS", "-X", method, "-H", "Content-Type: application/json", "-d", json.dumps(body)]
-            return self.place.run(*NOBODY, "curl", *options, url)
+            return str(self.place.run(*NOBODY, "curl", *options, url))
 
         private = self.source("private")
         settings = ", ".join(f"'{key}'='{value}'" for key, value in private.items())
@@ -118,8 +123,23 @@ class ConnectorsFiles(unittest.TestCase):
         call("PUT", f"{it.urls['connect']}/connectors/x/config", self.source("link"))
         until("her file is read", lambda: it.status("x").count("RUNNING") == 2)
         self.place.run("ln", "-sf", "private", "link")
+        until("the other file is refused", lambda: "FAILED" in it.status("x"))
         requests.post(f"{it.urls['connect']}/connectors/x/tasks/0/restart", timeout=PATIENCE_S)
-        until("the other file is refused", lambda: "nobody on this worker" in it.status("x"))
+        it.until_refused("x")
+        lacks(it.ottla("tail", "link"), "private")
+
+    def test_a_grant_ends_with_its_connector_and_a_patch_gives_none(self) -> None:
+        it, url = self.it, f"{self.it.urls['connect']}/connectors"
+        it.put("first", self.source("private"))
+        requests.delete(f"{url}/first", timeout=PATIENCE_S).raise_for_status()
+        invalid = {**self.source("private"), "tasks.max": "none"}
+        self.assertEqual(requests.put(f"{url}/b/config", json=invalid, timeout=PATIENCE_S).status_code, 400)
+
+        it.plant("planted", self.source("private"))
+        it.until_refused("planted")
+        patched = requests.patch(f"{url}/planted/config", json={"batch.size": "7"}, timeout=PATIENCE_S)
+        [granted] = (self.place.path / "state").glob("*.json")
+        self.assertEqual((patched.status_code, json.loads(granted.read_text())["grants"]), (200, []))
 
     def test_a_pattern_takes_no_password_and_another_port_is_another_site(self) -> None:
         it = self.it
@@ -204,11 +224,7 @@ class Logins(unittest.TestCase):
     def grant_as_printed(self, refusal: str) -> None:
         [command] = re.findall(r"grants it by: ottla (.*)", refusal)
         self.ottla("admin", *shlex.split(command))
-        # A service remembers permissions for a minute.
-        self.it.process.terminate()
-        self.it.process.wait(PATIENCE_S)
-        self.it.process = self.it.place.start(OTTLA, "up", "file")
-        until("it is ready", lambda: self.it.call("admin", "node", "GET /ready").ok)
+        time.sleep(1)
 
     def test_one_file_logs_every_command_in(self) -> None:
         it = self.it
@@ -231,6 +247,8 @@ class Logins(unittest.TestCase):
         self.grant_as_printed(self.ottla("reader", "lake", "add", "menu", code=1))
 
         self.ottla("reader", "ksql", "--execute", stream + "DROP STREAM dishes;")
+        copy = "CREATE STREAM teas AS SELECT * FROM menu;"
+        has(self.ottla("reader", "ksql", "--execute", copy, code=1), "--read TEAS --write TEAS")
         self.ottla("reader", "lake", "add", "menu")
         self.ottla("reader", "lake", "remove", "menu", "--purge")
         self.ottla("admin", "lake", "add", "menu")

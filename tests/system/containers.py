@@ -3,11 +3,9 @@
 It needs root, and a network of its own for the fixed ports. Docker and the modules do not run.
 """
 
-import re
-import socket
 import unittest
 
-from harness import CLUSTER, DEPLOY, OTTLA, folder, has, lacks, produce, until
+from harness import CLUSTER, folder, has, lacks, produce, until
 from machines import assemble_image, in_container
 
 SCRIPTS = "/etc/confluent/docker"

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import boto3
 import requests
-from harness import DEPLOY, OTTLA, PATIENCE_S, Folder, folder, has, lacks, until
+from harness import DEPLOY, OTTLA, PATIENCE_S, folder, has, lacks, until
 from kazoo.client import KazooClient
 from machines import AWS, Machine, new_disk
 from open_ports import use_all_services

@@ -8,6 +8,7 @@ from decimal import Decimal
 from functools import partial
 
 import requests
+from confluent_kafka import Producer
 from harness import OTTLA, PATIENCE_S, address, has, until
 from pipelines import Pipelines, Worker, send, texts
 
@@ -46,6 +47,20 @@ class Queries(Pipelines):
 
     def is_reported(self, error: re.Pattern[str]) -> bool:
         return error.search(self.ksql("SHOW QUERIES EXTENDED;")) is not None
+
+    def test_a_truncate_gives_no_row_and_a_bounded_query_follows_it(self) -> None:
+        producer = Producer({"bootstrap.servers": self.node.broker})
+        for key, table in ("1", "a"), ("2", "b"), ("-9", "a"), ("3", "a"):
+            names = ["__ottla.table.v1", *["__ottla.truncate.v1"] * (key == "-9")]
+            producer.produce("both", '{"v":1}', key, headers=dict.fromkeys(names, table), partition=0)
+        self.assertEqual(producer.flush(PATIENCE_S), 0)
+        self.ksql(
+            """CREATE TABLE shared (id STRING PRIMARY KEY, v INT)
+            WITH (KAFKA_TOPIC='both', VALUE_FORMAT='JSON');
+            CREATE TABLE kept AS SELECT * FROM shared;"""
+        )
+        self.assertEqual(self.rows("SELECT id FROM shared ORDER BY id"), [["2"], ["3"]])
+        self.becomes([["2"], ["3"]], self.rows, "SELECT id FROM kept WHERE id <> '1' ORDER BY id")
 
     def test_an_inferred_column_widens_in_a_chain_of_queries(self) -> None:
         send(self.node, "prices", ['{"item":"a","price":10}', '{"item":"a","price":9007199254740993}'])

@@ -173,4 +173,5 @@ class Starts(unittest.TestCase):
                 process.terminate()
                 process.wait()
             self.assertEqual(readable_by_others(place.path, [SECRET]), [])
-        self.assertEqual([(place.path / it).stat().st_mode & 0o777 for it in ("data", "mine")], [0o700, 0o755])
+        modes = [(place.path / it).stat().st_mode & 0o777 for it in ("data", "mine")]
+        self.assertEqual(modes, [0o700, 0o755])

@@ -245,14 +245,19 @@ fn url_password_range(rest: &str) -> Option<Range<usize>> {
 /// commands. No pattern selects such a topic, only its name. `exists` looks up other topics, since
 /// Connect's may be named after any group.
 pub fn is_topic_of_secrets(topic: &str, exists: impl Fn(&str) -> bool) -> bool {
-    let lower = topic.to_ascii_lowercase();
-    let words = Vec::from_iter(lower.split(['-', '_', '.']));
-    let is_of_connect = words.contains(&"connect")
-        && words
-            .iter()
-            .any(|word| ["config", "configs"].contains(word));
-    let is_of_group = topic.strip_suffix("configs").is_some_and(|group| {
-        exists(&format!("{group}offsets")) && exists(&format!("{group}status"))
+    let dashed = topic.to_ascii_lowercase().replace(['_', '.'], "-");
+    let stem = dashed
+        .trim_end_matches("-topic")
+        .trim_end_matches("-storage");
+    let stem = stem.trim_end_matches('s').strip_suffix("-config");
+    let is_of_connect = stem.is_some_and(|stem| {
+        let stem = stem.trim_end_matches("-cluster");
+        stem.rsplit('-').next() == Some("connect")
+    });
+    let is_of_group = topic.rsplit_once("config").is_some_and(|(group, rest)| {
+        let rest = rest.trim_start_matches('s');
+        let has = |words: [&str; 2]| words.iter().any(|it| exists(&format!("{group}{it}{rest}")));
+        has(["offset", "offsets"]) && has(["status", "statuses"])
     });
     let is_of_sql = topic.contains("_ottla-sql-") && topic.ends_with("_commands")
         || topic.contains("_confluent-ksql-") && topic.ends_with("_command_topic");
@@ -267,7 +272,7 @@ mod tests {
     fn the_topics_of_secrets_are_known_by_their_usual_names() {
         let exists = |topic: &str| ["etl-offsets", "etl-status", "app-status"].contains(&topic);
         let secret = "connect-configs docker-connect-configs my_connect_configs connect-cluster-configs \
-            seoul.connect-configs etl-configs mm2-configs.a.internal _ottla-sql-default__commands";
+            seoul.connect-configs etl-configs etl-config mm2-configs.a.internal _ottla-sql-default__commands";
         for topic in secret.split(' ') {
             assert!(is_topic_of_secrets(topic, exists), "{topic}");
         }
@@ -275,6 +280,8 @@ mod tests {
             "_schemas",
             "app-configs",
             "connection-configs",
+            "connect.device.config",
+            "vehicle-connect-config-events",
             "connect-offsets",
         ] {
             assert!(!is_topic_of_secrets(topic, exists), "{topic}");

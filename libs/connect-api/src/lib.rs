@@ -97,6 +97,9 @@ pub use record::{
 #[cfg(feature = "native")]
 pub use remote::serve;
 pub use serde_json::json;
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub use system::restrict_file;
 pub use validation::{ConfigInfo, ConfigValue, Validation};
 
 /// Locks a mutex, ignoring poisoning: no lock here guards an invariant that a panic could break.

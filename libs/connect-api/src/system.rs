@@ -1,10 +1,12 @@
 //! The machine's clock and files.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,6 +18,56 @@ use crate::{Clock, Environment, Files, Properties, locked};
 /// The number of chunks of standard input that are read ahead, each of `INPUT_PIECE_BYTES`.
 const INPUT_PIECES_MAX: usize = 16;
 const INPUT_PIECE_BYTES: usize = 64 << 10;
+
+/// Tells whether a connector may use the file at this real path.
+type Check = Box<dyn Fn(&Path) -> bool + Send + Sync>;
+
+/// The checks of [`restrict_file`], by the absolute path and whether it is written.
+static CHECKS: Mutex<BTreeMap<(PathBuf, bool), Check>> = Mutex::new(BTreeMap::new());
+
+/// Has `check` decide whenever the file connectors open `path` or one of its rotated files. The
+/// path may come to lead elsewhere while a task runs, as by a new symlink.
+#[doc(hidden)]
+pub fn restrict_file(path: &str, is_written: bool, check: Check) {
+    if let Ok(path) = std::path::absolute(path) {
+        locked(&CHECKS).insert((path, is_written), check);
+    }
+}
+
+/// Fails if `path` is restricted, and must not lead to `real`.
+fn check_file(path: &str, is_written: bool, real: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let name = |path: &Path| path.file_name().unwrap_or_default().display().to_string();
+    let checks = locked(&CHECKS);
+    let is_rotation_of =
+        |named: &Path| named.parent() == path.parent() && is_rotation(&name(named), &name(&path));
+    let own = checks.get(&(path.clone(), is_written));
+    let of_log = || checks.iter().find(|((named, _), _)| is_rotation_of(named));
+    match own.or_else(|| Some(of_log()?.1)) {
+        Some(check) if !check(real) => Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            "it leads to a file that the connector's author cannot open",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Opens a file, and checks the very file that the system has opened.
+fn open_checked(path: &str, is_written: bool) -> io::Result<File> {
+    if is_written {
+        // Opening may create the file.
+        check_file(path, is_written, Path::new(path))?;
+    }
+    let mut options = OpenOptions::new();
+    options
+        .read(!is_written)
+        .append(is_written)
+        .create(is_written);
+    let file = options.open(path)?;
+    let real = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()));
+    check_file(path, is_written, real.as_deref().unwrap_or(Path::new(path)))?;
+    Ok(file)
+}
 
 impl Environment {
     /// Creates an environment with the system clock and the real file system.
@@ -46,15 +98,13 @@ impl Files for System {
                 "it is no regular file",
             ));
         }
-        let mut file = File::open(path)?;
+        let mut file = open_checked(path, false)?;
         file.seek(SeekFrom::Start(position))?;
         Ok(Box::new(file))
     }
 
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
-        Ok(Box::new(SyncOnFlush(
-            OpenOptions::new().create(true).append(true).open(path)?,
-        )))
+        Ok(Box::new(SyncOnFlush(open_checked(path, true)?)))
     }
 
     fn identity(&self, path: &str) -> Option<u64> {

@@ -15,12 +15,10 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | describe the processing | [`StreamsBuilder`], with [`KStream`] and [`KTable`], or a
-//! [`Processor`] |
+//! | describe the processing | [`StreamsBuilder`], with [`KStream`] and [`KTable`], or a [`Processor`] |
 //! | choose a format | [`Serde`], such as [`Json`] |
 //! | test it without a broker | [`TopologyTest`] |
-//! | run it against a cluster | [`KafkaStreams`] and [`StreamsConfig`]; [`Event`] says what happens
-//! |
+//! | run it against a cluster | [`KafkaStreams`] and [`StreamsConfig`]; [`Event`] says what happens |
 //!
 //! The manual is `docs/streams.md`.
 

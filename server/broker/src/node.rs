@@ -11,7 +11,7 @@ pub mod znodes;
 
 use std::any::Any;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ottla_node::config::{BrokerConfig, is_loopback, is_wildcard};
@@ -30,7 +30,7 @@ use crate::http::{self, Web};
 use crate::listeners::kafka::{KafkaListener, Limits, Stops};
 use crate::listeners::zookeeper;
 use crate::memory::Memory;
-use crate::security::warning::{self, Port};
+use crate::security::warning::{self, Port, Reach};
 use crate::store::FileStore;
 use crate::store::lock::{self, DirectoryLocks};
 use crate::{logging, system};
@@ -111,6 +111,7 @@ async fn run_node(
     complete_advertised_listeners(&mut config, &kafka);
     let implied = membership::advertise_implied_listener(&mut config);
     let ports = ports(&kafka, &zookeeper, &http);
+    let implied_port = Arc::new(OnceLock::new());
 
     let config = Arc::new(config);
     let runtime = tokio::runtime::Handle::current();
@@ -175,11 +176,14 @@ async fn run_node(
             listener: forever.clone(),
             connections: forever,
         };
+        let port = Arc::clone(&implied_port);
         spawn(async move {
-            membership::bind_when_joined(&driver, &listener)
-                .await
-                .serve(driver, of_controllers, dispatcher, stops)
-                .await;
+            let bound = membership::bind_when_joined(&driver, &listener).await;
+            if let Ok(address) = bound.address() {
+                let (reach, _) = port.get_or_init(|| (Reach::new(address, false), address.port()));
+                tracing::info!(target: "kafka.server", "the controller listens at {address}, for {reach}");
+            }
+            bound.serve(driver, of_controllers, dispatcher, stops).await;
         });
     }
 
@@ -258,7 +262,8 @@ async fn run_node(
 
     let announcement = async {
         console.parts.starting.closed().await;
-        let ports = warning::reaches(&config, &security.settings(), &ports);
+        let mut ports = warning::reaches(&config, &security.settings(), &ports);
+        ports.extend(implied_port.get());
         summary::print(&config, &addresses, &pages, &console.parts, &ports, started);
         std::future::pending().await
     };

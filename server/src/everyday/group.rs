@@ -169,9 +169,10 @@ async fn reset(admin: &Admin, options: &Reset) -> Result<()> {
         Err(error) => return Err(message(error)),
     };
 
+    let shown = escape(group);
     if members > 0 && !dry_run {
         return Err(format!(
-            "{group} has {}: stop its consumers first",
+            "{shown} has {}: stop its consumers first",
             pluralize(members, "member")
         ));
     }
@@ -183,7 +184,7 @@ async fn reset(admin: &Admin, options: &Reset) -> Result<()> {
         partitions_of(admin, topics).await?
     };
     if partitions.is_empty() {
-        return Err(format!("{group} has no offsets: name a topic with --topic"));
+        return Err(format!("{shown} has no offsets: name a topic with --topic"));
     }
 
     let list = async |spec| {
@@ -217,7 +218,7 @@ async fn reset(admin: &Admin, options: &Reset) -> Result<()> {
                 shift_by: Some(shift),
                 ..
             } => old
-                .ok_or_else(|| format!("{group} has no offset in {partition} to shift"))?
+                .ok_or_else(|| format!("{shown} has no offset in {partition} to shift"))?
                 .saturating_add(shift),
             _ => by_time.get(&partition).unwrap_or(&end).offset,
         };
@@ -245,7 +246,7 @@ async fn reset(admin: &Admin, options: &Reset) -> Result<()> {
         admin
             .alter_group_offsets(group, &offsets)
             .await
-            .map_err(|error| format!("{group} cannot be reset: {error}"))?;
+            .map_err(|error| format!("{shown} cannot be reset: {error}"))?;
     }
 
     let note = if *dry_run { "Nothing was changed." } else { "" };
@@ -297,16 +298,17 @@ async fn delete(admin: &Admin, groups: &[String], confirmation: &Confirmation) -
     confirmation.ask(&format!("{} with all committed offsets", groups.join(", ")))?;
 
     for group in groups {
+        let shown = escape(group);
         admin
             .delete_group(group)
             .await
             .map_err(|error| match error.code() {
                 Some(ErrorCode::NonEmptyGroup) => {
-                    format!("{group} has members: stop its consumers first")
+                    format!("{shown} has members: stop its consumers first")
                 }
-                _ => format!("the group {group} cannot be deleted: {error}"),
+                _ => format!("the group {shown} cannot be deleted: {error}"),
             })?;
-        say(&format!("Deleted the group {group}."));
+        say(&format!("Deleted the group {shown}."));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand, value_parser};
+use ottla_auth::GRANTED_BY;
 use ottla_kafka::admin::{ConfigChange, ConfigResource, NewTopic, OffsetSpec, TopicDescription};
 use ottla_kafka::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_kafka::protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
@@ -342,7 +343,12 @@ async fn delete(admin: &mut Admin, names: &[String], confirmation: &Confirmation
         admin
             .delete_topic(name)
             .await
-            .map_err(|error| format!("the topic {name} cannot be deleted: {error}"))?;
+            .map_err(|error| match error.code() {
+                Some(ErrorCode::TopicAuthorizationFailed) => format!(
+                    "this login may not delete the topic {name}{GRANTED_BY}ottla user grant USER --delete {name}"
+                ),
+                _ => format!("the topic {name} cannot be deleted: {error}"),
+            })?;
         await_propagation(admin, name, |partitions| partitions == 0).await;
         say(&format!("Deleted the topic {name}."));
     }

@@ -115,6 +115,9 @@ pub trait Surroundings: Send + Sync {
     /// Lets stored connectors use these files, as long as these local users can open them.
     fn grant(&self, _files: Vec<NamedFile>, _users: &[u32]) {}
 
+    /// Withdraws the grants of files that no connector names any more.
+    fn revoke(&self, _files: &[NamedFile]) {}
+
     /// Generates a secret of `length` cryptographically random bytes. Returns `None` if the source
     /// of randomness fails.
     fn secret(&self, length: usize) -> Option<Vec<u8>>;

@@ -36,6 +36,8 @@ use crate::{Ends, ErrorFormat, LocalCaller, hosts, plain_error};
 
 /// How long permissions are cached, and so how long a revoked one may still be used here.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
+/// The same for a permission that is about to be refused, so that a new grant acts at once.
+const REFUSAL_LIFETIME: Duration = Duration::from_millis(200);
 /// The name of the cluster in ACLs.
 const CLUSTER: &str = "kafka-cluster";
 const VERDICTS_MAX: usize = 10_000;
@@ -207,7 +209,13 @@ impl Cluster {
 
             caller.credentials = Some(given.clone());
             let verdicts = self
-                .permissions_on(&caller, &given, ResourceKind::Cluster, &[CLUSTER])
+                .permissions_on(
+                    &caller,
+                    &given,
+                    ResourceKind::Cluster,
+                    &[CLUSTER],
+                    VERDICT_LIFETIME,
+                )
                 .await;
             if matches!(verdicts, Err(Refusal::NoLogin)) {
                 caller.audit_refusal("login", "the password or token is wrong");
@@ -218,13 +226,15 @@ impl Cluster {
         Ok(caller)
     }
 
-    /// Returns the caller's permissions on each named resource, from the cache or from a broker.
+    /// Returns the caller's permissions on each named resource, from a broker or, if they are
+    /// younger than `lifetime`, from the cache.
     fn permissions_on<'a>(
         &'a self,
         caller: &'a Caller,
         given: &'a Credentials,
         kind: ResourceKind,
         names: &'a [&'a str],
+        lifetime: Duration,
     ) -> BoxFuture<'a, Result<Vec<ResourcePermissions>, Refusal>> {
         Box::pin(async move {
             let login = format!("{:?}", (caller.name(), &given.secret, &caller.addresses));
@@ -251,7 +261,7 @@ impl Cluster {
             let lifetime = if caller.outlasts_outage && has_failed {
                 OUTAGE_LIFETIME
             } else {
-                VERDICT_LIFETIME
+                lifetime
             };
             if let Some(known) = younger_than(lifetime) {
                 return Ok(known);

@@ -188,12 +188,12 @@ fn the_cluster_judges_logins_and_rights() {
         assert_eq!(ask("kim:secret", "/topics/orders"), "200 records");
         assert_eq!(
             ask("kim:secret", "/topics/salaries"),
-            "403 this needs the permission Read on the topic salaries"
+            "403 this needs the permission Read on the topic salaries. An administrator grants it by: ottla user grant kim --read salaries"
         );
 
         assert_eq!(
             ask("kim:secret", "/metrics"),
-            "403 this needs the permission Describe on the cluster"
+            "403 this needs the permission Describe on the cluster. An administrator grants it by: ottla user grant kim --cluster describe"
         );
         assert_eq!(ask("admin:first", "/metrics"), "200 up 1");
         assert!(ask("kim:wrong", "/topics/orders").starts_with("401 log in"));

@@ -123,7 +123,13 @@ impl Host for Context {
     }
 
     async fn facts(&self, name: &str) -> Result<Option<TopicFacts>> {
-        let Some(topic) = self.clients.topic(name).await? else {
+        let described = self.clients.topic(name).await;
+        if let (Err(_), Some(access)) = (&described, &self.access) {
+            // The brokers' refusal would not say what to grant.
+            let needs = [Operation::Read, Operation::Write].map(|operation| (operation, name));
+            access.caller.need_on_topics(&needs).await?;
+        }
+        let Some(topic) = described? else {
             return Ok(None);
         };
         let configs = self

@@ -37,6 +37,7 @@ pub fn default_to_loopback(settings: &mut Vec<(String, Setting)>, is_zookeeper: 
     } else {
         "host.name"
     };
+    settings.retain(|(other, setting)| other != key || !setting.value.trim().is_empty());
     let host = Setting {
         value: advertised_address(settings).unwrap_or(LOOPBACK).to_owned(),
         origin: Origin::SingleNode,
@@ -46,7 +47,11 @@ pub fn default_to_loopback(settings: &mut Vec<(String, Setting)>, is_zookeeper: 
 
 /// Tells whether an address in the settings is not on loopback.
 fn names_another_host(settings: &[(String, Setting)]) -> bool {
-    let has_addresses = |key: &str| ADDRESS_KEYS.contains(&key) || key.starts_with("server.");
+    let is_server = |key: &str| {
+        key.strip_prefix("server.")
+            .is_some_and(|id| id.parse::<u8>().is_ok())
+    };
+    let has_addresses = |key: &str| ADDRESS_KEYS.contains(&key) || is_server(key);
     let is_last = |index: usize, key: &str| settings[index + 1..].iter().all(|(k, _)| k != key);
     settings.iter().enumerate().any(|(index, (key, setting))| {
         has_addresses(key)
@@ -108,6 +113,7 @@ mod tests {
             ("advertised.listeners=PLAINTEXT://localhost:19092", closed),
             ("zookeeper.connect=localhost:2181/kafka", closed),
             ("advertised.port=19092", closed),
+            ("server.max.startup.time.ms=60000 host.name=", closed),
             ("port=9093", "127.0.0.1:9093"),
             (
                 "advertised.listeners=PLAINTEXT://[::1]:9092",

@@ -290,7 +290,11 @@ impl Configs {
                 "Default configs for {} in the cluster are:\n",
                 self.entity_type()
             ),
-            name => format!("{which} configs for {} {name} are:\n", self.singular()),
+            name => format!(
+                "{which} configs for {} {} are:\n",
+                self.singular(),
+                crate::table::name(name)
+            ),
         });
 
         // Cluster-wide broker defaults have their own config source.
@@ -335,8 +339,9 @@ impl Configs {
                 self.entity_type()
             ),
             name => format!(
-                "Completed updating config for {} {name}.\n",
-                self.singular()
+                "Completed updating config for {} {}.\n",
+                self.singular(),
+                crate::table::name(name)
             ),
         });
         Next::Exit(0)
@@ -367,7 +372,7 @@ fn format_entity(kind: &str, name: &str) -> String {
     if name.is_empty() {
         format!("default {kind}")
     } else {
-        format!("{kind} '{name}'")
+        format!("{kind} '{}'", crate::table::name(name))
     }
 }
 

@@ -247,7 +247,7 @@ pub(crate) fn limits_shown(limits: &Limits) -> String {
             .filter_map(|(kind, shown)| {
                 let (_, name) = entity.iter().find(|(other, _)| **other == *kind)?;
                 Some(match name {
-                    Some(name) => format!("{shown} '{name}'"),
+                    Some(name) => format!("{shown} '{}'", crate::table::name(name)),
                     None => format!("the default {shown}"),
                 })
             });

@@ -82,6 +82,17 @@ impl Grants {
         }
     }
 
+    /// Withdraws all grants of these files.
+    pub(super) fn remove(&self, files: &[NamedFile]) {
+        let others = |grants: &mut BTreeSet<Grant>| grants.retain(|it| !files.contains(&it.file));
+        others(&mut self.unsaved());
+        if let Some(path) = self.path.get()
+            && let Err(error) = change(path, others)
+        {
+            tracing::debug!("{}: {error}", path.display());
+        }
+    }
+
     /// Returns the users of each grant of a file. Other workers add grants, so it reads the list.
     pub(super) fn users_of(&self, file: &NamedFile) -> Vec<Vec<u32>> {
         let saved = self.path.get().map(|path| {
@@ -99,7 +110,7 @@ impl Grants {
 
     fn save(&self, grants: BTreeSet<Grant>) {
         if let Some(path) = self.path.get() {
-            match extend(path, &grants) {
+            match change(path, |saved| saved.extend(grants.iter().cloned())) {
                 Ok(()) => return,
                 Err(error) => ottla_process::warn_once(&format!(
                     "{}: {error}. Without it, each start takes the files of all stored connectors \
@@ -137,18 +148,19 @@ fn read(path: &Path) -> io::Result<BTreeSet<Grant>> {
     Ok(stored.grants)
 }
 
-/// Adds grants to a list, durably.
-fn extend(path: &Path, more: &BTreeSet<Grant>) -> io::Result<()> {
+/// Changes a list, durably.
+fn change(path: &Path, edit: impl FnOnce(&mut BTreeSet<Grant>)) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     private::create_folder(folder)?;
     let folder = File::open(folder)?;
     folder.lock()?;
 
-    let mut grants = read(path)?;
-    if grants.is_superset(more) && path.exists() {
+    let before = read(path)?;
+    let mut grants = before.clone();
+    edit(&mut grants);
+    if grants == before && path.exists() {
         return Ok(());
     }
-    grants.extend(more.iter().cloned());
     let version = VERSION;
     let draft = path.with_extension("tmp");
     let mut file = private::create_file(&draft)?;

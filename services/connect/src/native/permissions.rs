@@ -1,4 +1,4 @@
-//! Whether another user of this machine could open a file, by the modes of it and its folders.
+//! Whether a file is below the roots, or a user of this machine could open it.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
@@ -10,16 +10,46 @@ const READ: u32 = 0o4;
 const WRITE: u32 = 0o2;
 const ENTER: u32 = 0o1;
 
+/// The files that one setting of a connector may lead to.
+pub(super) struct Allowance {
+    /// The real paths of `ottla.connect.file.roots`.
+    pub(super) roots: Vec<PathBuf>,
+    /// Each list has users who must all be able to open a file. One list is enough.
+    pub(super) users: Vec<Vec<u32>>,
+    pub(super) access: Access,
+}
+
+impl Allowance {
+    /// Tells whether the path is allowed. A missing file is judged by its nearest ancestor.
+    pub(super) fn covers(&self, path: &Path) -> bool {
+        let real = (self.access != Access::Any)
+            .then(|| RealPath::of(path))
+            .flatten();
+        let is_below = |root| {
+            real.as_ref()
+                .is_some_and(|it| it.existing.starts_with(root))
+        };
+        let may_open = |id: &u32| {
+            // The worker's own user and root gain nothing by a connector.
+            [0, rustix::process::geteuid().as_raw()].contains(id)
+                || real
+                    .as_ref()
+                    .is_some_and(|real| User::of(*id).can_open(real, self.access))
+        };
+        self.roots.iter().any(is_below) || self.users.iter().any(|all| all.iter().all(may_open))
+    }
+}
+
 /// A path with its symlinks resolved.
-pub(super) struct RealPath {
+struct RealPath {
     /// The file or, if it is missing, its nearest ancestor that exists.
-    pub(super) existing: PathBuf,
+    existing: PathBuf,
     is_missing: bool,
 }
 
 impl RealPath {
     /// Returns `None` for a path that leads nowhere, such as a dangling symlink.
-    pub(super) fn of(path: &str) -> Option<Self> {
+    fn of(path: &Path) -> Option<Self> {
         let path = std::path::absolute(path).ok()?;
         let mut ancestors = path.ancestors();
         let existing = ancestors.find(|ancestor| ancestor.symlink_metadata().is_ok())?;
@@ -38,18 +68,12 @@ struct User {
     groups: Vec<u32>,
 }
 
-/// Tells whether the user `id` could open a path herself. A missing file counts if she could create
-/// it. The worker's own user and root gain nothing by a connector, so they may name anything.
-pub(super) fn can_open(id: u32, path: &str, access: Access) -> bool {
-    if id == 0 || id == rustix::process::geteuid().as_raw() {
-        return true;
-    }
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let user = User::new(id, &read("/etc/passwd"), &read("/etc/group"));
-    RealPath::of(path).is_some_and(|path| user.can_open(&path, access))
-}
-
 impl User {
+    fn of(id: u32) -> Self {
+        let read = |path| fs::read_to_string(path).unwrap_or_default();
+        Self::new(id, &read("/etc/passwd"), &read("/etc/group"))
+    }
+
     /// Looks up a user's groups in the texts of `/etc/passwd` and `/etc/group`.
     fn new(id: u32, passwd: &str, group: &str) -> Self {
         let rows = |text| str::lines(text).map(|line| Vec::from_iter(line.split(':')));
@@ -71,6 +95,7 @@ impl User {
         Self { id, groups }
     }
 
+    /// Tells by the modes of a file and its folders whether she could open it, or create it.
     fn can_open(
         &self,
         RealPath {
@@ -157,7 +182,7 @@ mod tests {
             (&eve, "of-group", false, false),
             (&ann, "of-group", true, true),
         ] {
-            let real = RealPath::of(at(path).to_str().unwrap()).unwrap();
+            let real = RealPath::of(&at(path)).unwrap();
             let found = [Access::Read, Access::Write].map(|access| user.can_open(&real, access));
             assert_eq!(found, [reads, writes], "{path}");
         }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_auth::Keys;
-use ottla_connect_api::{Catalogue, Properties};
+use ottla_connect_api::{Catalogue, Properties, restrict_file};
 use ottla_link::providers::Providers;
 use ottla_service::common::PROVIDERS;
 
 use super::grants::Grants;
-use super::permissions::{self, RealPath};
+use super::permissions::Allowance;
 use crate::keys::FILE_ROOTS;
 use crate::worker::{Access, Author, NamedFile, Surroundings, provider_paths};
 
@@ -53,13 +53,6 @@ impl HostEnvironment {
             grants: Grants::new(keys),
         })
     }
-
-    /// Checks that a path is under a root. A missing file is judged by its nearest existing
-    /// ancestor.
-    fn is_below_roots(&self, path: &str) -> bool {
-        let mut roots = self.roots.iter();
-        RealPath::of(path).is_some_and(|real| roots.any(|root| real.existing.starts_with(root)))
-    }
 }
 
 impl Surroundings for HostEnvironment {
@@ -86,16 +79,21 @@ impl Surroundings for HostEnvironment {
     }
 
     fn allows(&self, file: &NamedFile, author: Author<'_>) -> bool {
-        let can_open = |users: &[u32]| {
-            let mut users = users.iter();
-            users.all(|user| permissions::can_open(*user, &file.path, file.access))
+        let allowance = Allowance {
+            roots: self.roots.clone(),
+            users: match author {
+                Author::Remote => Vec::new(),
+                Author::Local(users) => vec![users.to_vec()],
+                Author::Store => self.grants.users_of(file),
+            },
+            access: file.access,
         };
-        file.access != Access::Any && self.is_below_roots(&file.path)
-            || match author {
-                Author::Remote => false,
-                Author::Local(users) => can_open(users),
-                Author::Store => self.grants.users_of(file).iter().any(|it| can_open(it)),
-            }
+        let is_allowed = allowance.covers(Path::new(&file.path));
+        if is_allowed && matches!(author, Author::Store) {
+            let check = Box::new(move |real: &Path| allowance.covers(real));
+            restrict_file(&file.path, file.access == Access::Write, check);
+        }
+        is_allowed
     }
 
     fn load_grants(&self, name: &str, in_use: &dyn Fn() -> Vec<NamedFile>) {
@@ -104,6 +102,10 @@ impl Surroundings for HostEnvironment {
 
     fn grant(&self, files: Vec<NamedFile>, users: &[u32]) {
         self.grants.add(files, users);
+    }
+
+    fn revoke(&self, files: &[NamedFile]) {
+        self.grants.remove(files);
     }
 
     fn secret(&self, length: usize) -> Option<Vec<u8>> {
@@ -128,7 +130,7 @@ pub(super) fn read_offset_file(path: &str) -> io::Result<Bytes> {
 /// Replaces the offset file atomically: a crash leaves the old file or the new one.
 pub(super) fn write_offset_file(path: &str, bytes: &[u8]) -> io::Result<()> {
     let (path, draft) = target_and_temp_paths(path);
-    let mut file = File::create(&draft)?;
+    let mut file = ottla_process::private::create_file(&draft)?;
     file.write_all(bytes)?;
     file.sync_data()?;
     fs::rename(&draft, &path)?;
@@ -167,8 +169,14 @@ mod tests {
         let mut keys = Keys::default();
         keys.set(FILE_ROOTS.name, &at("root"), "test");
         let machine = HostEnvironment::new(&keys, Arc::default()).unwrap();
+        let is_allowed = |path| {
+            machine.allows(
+                &NamedFile::new("file", &at(path), Access::Read),
+                Author::Remote,
+            )
+        };
         for path in ["root/new", "root/new/deeper", "root2/../root"] {
-            assert!(machine.is_below_roots(&at(path)), "{path}");
+            assert!(is_allowed(path), "{path}");
         }
 
         for path in [
@@ -178,7 +186,7 @@ mod tests {
             "root/out/new",
             "root/dangling",
         ] {
-            assert!(!machine.is_below_roots(&at(path)), "{path}");
+            assert!(!is_allowed(path), "{path}");
         }
     }
 }

@@ -33,6 +33,14 @@ pub enum Access {
     Any,
 }
 
+/// The files of a connector before and after a request that changes or deletes it.
+#[derive(Clone, Default)]
+pub(super) struct FileChange {
+    connector: String,
+    before: Vec<NamedFile>,
+    after: Vec<NamedFile>,
+}
+
 /// The source of a configuration, which decides the files that it may name beside the roots.
 #[derive(Clone, Copy, Debug)]
 pub enum Author<'a> {
@@ -238,7 +246,9 @@ impl Worker {
                 return;
             };
             self.surroundings
-                .load_grants(&format!("{cluster_id}-{topic}"), &|| self.files_in_use());
+                .load_grants(&format!("{cluster_id}-{topic}"), &|| {
+                    self.files_in_use(|_| true)
+                });
         }
 
         self.has_grants = true;
@@ -247,10 +257,11 @@ impl Worker {
         }
     }
 
-    /// Lists the files of all stored connectors and their tasks.
-    fn files_in_use(&self) -> Vec<NamedFile> {
+    /// Lists the files of the stored connectors whose names are `wanted`, and of their tasks.
+    fn files_in_use(&self, wanted: impl Fn(&str) -> bool) -> Vec<NamedFile> {
         let mut files = Vec::new();
-        for stored in self.stores.state.config.connectors.values() {
+        let connectors = self.stores.state.config.connectors.iter();
+        for (_, stored) in connectors.filter(|(name, _)| wanted(name)) {
             for task in stored.tasks.iter().chain([&stored.config]) {
                 let mut merged = Properties::clone(&stored.config);
                 merged.extend(Properties::clone(task));
@@ -262,13 +273,41 @@ impl Worker {
 
     /// Grants the files that a caller on this machine names in a connector's configuration. Each
     /// worker does so before it forwards the request, since the leader may be elsewhere.
-    pub(super) fn grant_files(&self, operation: &Operation, request: &Request) {
+    pub(super) fn grant_files(&self, operation: &Operation, request: &Request) -> FileChange {
+        let (Operation::Put { name, .. } | Operation::Delete(name)) = operation else {
+            return FileChange::default();
+        };
+        let mut change = FileChange {
+            connector: name.clone(),
+            before: self.files_in_use(|other| other == name),
+            after: Vec::new(),
+        };
         if let Operation::Put { given, kind, .. } = operation
-            && let Author::Local(users) = request.author()
             && let Ok((config, _)) = self.merge(given, *kind == ConfigWriteKind::Patch)
         {
-            let files = self.expander().allowed_files(&config, request.author());
-            self.surroundings.grant(files, users);
+            change.after = self.expander().allowed_files(&config, request.author());
+            if let Author::Local(users) = request.author() {
+                // A patch does not vouch for the settings that it leaves as they are.
+                let named = change.after.iter().filter(|it| given.contains_key(&it.key));
+                self.surroundings.grant(named.cloned().collect(), users);
+            }
+        }
+        change
+    }
+
+    /// Withdraws the grants that a request has left without a connector. `status` is that of its
+    /// response, of which a server's error says nothing about the outcome.
+    pub(super) fn revoke_files(&self, change: FileChange, status: u16) {
+        let (mut unused, kept) = match status {
+            200..300 => (change.before, change.after),
+            400 => (change.after, change.before),
+            _ => return,
+        };
+        unused.retain(|file| !kept.contains(file));
+        if !unused.is_empty() {
+            let of_others = self.files_in_use(|name| name != change.connector);
+            unused.retain(|file| !of_others.contains(file));
+            self.surroundings.revoke(&unused);
         }
     }
 }

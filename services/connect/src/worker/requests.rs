@@ -7,6 +7,7 @@ use ottla_base::time::Instant;
 use ottla_connect_api::ErrorKind;
 
 use super::fencing::Fencing;
+use super::files::FileChange;
 use super::offsets::OffsetsCall;
 use super::put::CandidateConfig;
 use super::{Effect, Lifecycle, Worker};
@@ -36,6 +37,7 @@ pub(super) struct PendingRequest {
     pub(super) operation: Operation,
     pub(super) step: Step,
     began: Instant,
+    files: FileChange,
 }
 
 /// The source of a request to the Connect worker, which determines where the response goes: an
@@ -104,7 +106,6 @@ impl Worker {
         let answer = route(&request).and_then(|route| self.admit(&request, &route).map(|()| route));
         let response = match answer {
             Ok(Route::Operation(operation)) => {
-                self.grant_files(&operation, &request);
                 return self.begin_operation(Origin::Caller(number), request, operation);
             }
             Ok(Route::Query(query)) => self.handle_query(&query),
@@ -240,6 +241,7 @@ impl Worker {
         operation: Operation,
     ) {
         let pending = PendingRequest {
+            files: self.grant_files(&operation, &request),
             origin,
             request,
             operation,
@@ -282,7 +284,8 @@ impl Worker {
     /// Delivers a response to the request's sender. If the request was to create a connector given
     /// at start-up, an error response stops the worker. The exception is a 5xx error on a
     /// distributed worker, which retries the request.
-    fn respond(&mut self, pending: PendingRequest, response: Response) {
+    fn respond(&mut self, mut pending: PendingRequest, response: Response) {
+        self.revoke_files(std::mem::take(&mut pending.files), response.status);
         self.io.wake();
         match (pending.origin, response.refusal()) {
             (Origin::Caller(number), _) => self.io.emit(Effect::Respond(number, response)),

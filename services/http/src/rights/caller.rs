@@ -10,7 +10,10 @@ use ottla_link::link::Dialer;
 use ottla_text::terminal::shell_word;
 use tokio::time::timeout;
 
-use super::{CLUSTER, Cluster, Operation, QUESTION_TIMEOUT, Refusal, ResourceKind};
+use super::{
+    CLUSTER, Cluster, Operation, QUESTION_TIMEOUT, REFUSAL_LIFETIME, Refusal, ResourceKind,
+    VERDICT_LIFETIME,
+};
 use crate::LocalCaller;
 
 /// The most topics or groups in one permission lookup.
@@ -61,10 +64,10 @@ impl Caller {
     /// Fails unless the ACLs allow the caller `operation` on the cluster. If authentication is
     /// disabled, everything is allowed.
     pub async fn need_on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
-        let allowed = self
-            .filter_authorized(operation, ResourceKind::Cluster, [CLUSTER].into())
-            .await?;
-        if allowed.is_empty() {
+        if self
+            .lacks(operation, ResourceKind::Cluster, CLUSTER)
+            .await?
+        {
             let option = format!(" --cluster {operation:?}").to_lowercase();
             Err(self.refuse(format!("{operation:?} on the cluster"), &option))
         } else {
@@ -83,10 +86,7 @@ impl Caller {
         let mut first = None;
         let mut options = Vec::new();
         for (operation, topic) in needs {
-            let allowed = self
-                .topics_allowing(*operation, [*topic].into_iter())
-                .await?;
-            if allowed.is_empty() {
+            if self.lacks(*operation, ResourceKind::Topic, topic).await? {
                 let topic = format!("{topic:.TOPIC_NAME_MAX$}");
                 let option = format!(" {} {}", operation.grant_option(), shell_word(&topic));
                 if !options.contains(&option) {
@@ -248,6 +248,31 @@ impl Caller {
         self.audit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Tells whether the caller lacks a permission. No old verdict counts against it.
+    async fn lacks(
+        &self,
+        operation: Operation,
+        kind: ResourceKind,
+        name: &str,
+    ) -> Result<bool, Refusal> {
+        let Some(credentials) = &self.credentials else {
+            return Ok(false);
+        };
+        if name.len() > TOPIC_NAME_MAX {
+            return Ok(true);
+        }
+        for lifetime in [VERDICT_LIFETIME, REFUSAL_LIFETIME] {
+            let names = [name];
+            let asked = self
+                .cluster
+                .permissions_on(self, credentials, kind, &names, lifetime);
+            if asked.await?.iter().any(|verdict| verdict.allows(operation)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns the names of the resources on which the caller is permitted the operation.
     async fn filter_authorized<'a>(
         &self,
@@ -262,7 +287,7 @@ impl Caller {
         for names in Vec::from_iter(names).chunks(NAMES_PER_QUESTION_MAX) {
             let verdicts = self
                 .cluster
-                .permissions_on(self, credentials, kind, names)
+                .permissions_on(self, credentials, kind, names, VERDICT_LIFETIME)
                 .await?;
             allowed.extend(
                 names

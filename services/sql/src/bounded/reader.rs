@@ -1,5 +1,6 @@
 //! Turns the records of an input into the rows that pass its filters, and counts their faults.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -51,9 +52,26 @@ pub(super) struct Reader {
 /// record that it came from.
 #[derive(Debug)]
 struct LatestRow {
-    partition: i32,
+    origin: RowOrigin,
     timestamp_ms: i64,
     row: Vec<Value>,
+}
+
+/// The partition of a row's record, and a hash of the name of its captured table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RowOrigin {
+    partition: i32,
+    table: Option<u64>,
+}
+
+impl RowOrigin {
+    pub(super) fn of(record: &RawRecord<'_>) -> Self {
+        let hash = |table| BuildHasherDefault::<DefaultHasher>::new().hash_one(table);
+        Self {
+            partition: record.partition,
+            table: record.table().map(hash),
+        }
+    }
 }
 
 impl Reader {
@@ -130,6 +148,13 @@ impl Reader {
             )
         };
         report.records += 1;
+        if decoder.meaning == RecordSemantics::Update
+            && let Some(table) = record.truncated_table()
+        {
+            let has_own_topic = decoder.topic.as_bytes().ends_with(table);
+            let place = place();
+            return self.truncate(RowOrigin::of(record), has_own_topic, &place);
+        }
 
         if decoder.can_skip_record(
             record,
@@ -178,7 +203,7 @@ impl Reader {
         let row = Some(row)
             .filter(|row| decoder.has_row(&reading) && self.passes_filters(row, 0, context));
         if decoder.meaning == RecordSemantics::Update {
-            return self.update(reading, record.partition, row);
+            return self.update(reading, RowOrigin::of(record), row);
         }
         self.row = row;
         Ok(())
@@ -203,7 +228,7 @@ impl Reader {
     pub(super) fn update(
         &mut self,
         reading: Reading,
-        partition: i32,
+        origin: RowOrigin,
         row: Option<Vec<Value>>,
     ) -> Result<()> {
         let Reading {
@@ -219,7 +244,9 @@ impl Reader {
         );
 
         match self.latest.get(&key) {
-            Some(old) if old.partition != partition && old.timestamp_ms > timestamp_ms => {
+            Some(old)
+                if old.origin.partition != origin.partition && old.timestamp_ms > timestamp_ms =>
+            {
                 return Ok(());
             }
             Some(old) => [&key, &old.row]
@@ -238,11 +265,36 @@ impl Reader {
         self.latest.insert(
             key,
             LatestRow {
-                partition,
+                origin,
                 timestamp_ms,
                 row,
             },
         );
+        Ok(())
+    }
+
+    /// Removes the rows that have the origin of a `TRUNCATE`. With `has_own_topic`, those whose
+    /// records name no table are that table's too.
+    fn truncate(&mut self, origin: RowOrigin, has_own_topic: bool, place: &str) -> Result<()> {
+        let unnamed = RowOrigin {
+            table: None,
+            ..origin
+        };
+        if !has_own_topic && self.latest.values().any(|row| row.origin == unnamed) {
+            return Err(Error::invalid(format!(
+                "The TRUNCATE at {place} meets rows that name no table. Take an incremental snapshot \
+                 of the topic's tables, and delete the records before it."
+            )));
+        }
+
+        self.latest.retain(|key, old| {
+            let is_gone = [origin, unnamed].contains(&old.origin);
+            if is_gone {
+                self.account.release(key);
+                self.account.release(&old.row);
+            }
+            !is_gone
+        });
         Ok(())
     }
 

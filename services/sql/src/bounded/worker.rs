@@ -18,6 +18,7 @@ use super::decoder::Decoder;
 use super::input::RecordSemantics;
 use super::operator::groups::Rule;
 use super::partial_groups::PartialGroups;
+use super::reader::RowOrigin;
 use crate::expression::{Context, Expression};
 use crate::format::{RawRecord, Reading};
 use crate::{Error, Result, Value};
@@ -57,7 +58,7 @@ enum Item {
     Row(Vec<Value>),
     Groups(Box<PartialGroups>),
     /// A table update: the record's metadata, its partition, and the new row or `None` to delete.
-    Update(Box<Reading>, i32, Option<Vec<Value>>),
+    Update(Box<Reading>, RowOrigin, Option<Vec<Value>>),
     Record(Box<ConsumerRecord>),
     /// The reason why the next records cannot be read, which fails the query.
     Failure(String),
@@ -121,9 +122,9 @@ impl Plan {
             match item {
                 Item::Row(row) => reader.row = admitted(row),
                 Item::Groups(groups) => reader.partial_groups = Some(*groups),
-                Item::Update(reading, partition, row) => {
+                Item::Update(reading, origin, row) => {
                     let row = row.and_then(admitted);
-                    reader.update(*reading, partition, row)?;
+                    reader.update(*reading, origin, row)?;
                 }
                 Item::Record(record) => reader.read(&(&*record).into(), context, report)?,
                 Item::Failure(reason) => return Err(Error::invalid(reason)),
@@ -231,6 +232,9 @@ impl BatchBuilder<'_> {
     /// Adds a record to its group if there is a grouping, and otherwise its row to the batch.
     /// Returns `None` if the plan must read the record itself.
     fn add(&mut self, record: &RawRecord<'_>) -> Option<()> {
+        if self.decoder.meaning == RecordSemantics::Update && record.truncated_table().is_some() {
+            return None;
+        }
         if !self.decoder.can_skip_record(record, self.context) {
             let is_row = self.decode(record)?;
             if self.decoder.meaning == RecordSemantics::Update {
@@ -239,7 +243,7 @@ impl BatchBuilder<'_> {
                 let reading = Box::new(std::mem::take(&mut self.reading));
                 self.batch
                     .items
-                    .push_back(Item::Update(reading, record.partition, row));
+                    .push_back(Item::Update(reading, RowOrigin::of(record), row));
             } else if is_row {
                 match self.grouping {
                     Some(rule) => self.groups.add(rule, &self.row, self.context)?,

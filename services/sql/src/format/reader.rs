@@ -29,6 +29,28 @@ pub struct RawRecord<'a> {
     pub headers: &'a [(Bytes, Option<Bytes>)],
 }
 
+/// The headers of Ottla's PostgreSQL connector: the table of a change, and that of a `TRUNCATE`.
+const TABLE_HEADER: &str = "__ottla.table.v1";
+const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
+
+impl RawRecord<'_> {
+    /// Returns the captured table whose earlier rows in this partition are gone, if the record is
+    /// the event of a `TRUNCATE`. Its key is that of no row.
+    pub(crate) fn truncated_table(&self) -> Option<&Bytes> {
+        self.header(TRUNCATE_HEADER)
+    }
+
+    /// Returns the captured table that the record is a change of.
+    pub(crate) fn table(&self) -> Option<&Bytes> {
+        self.header(TABLE_HEADER)
+    }
+
+    fn header(&self, name: &str) -> Option<&Bytes> {
+        let (_, value) = self.headers.iter().find(|(key, _)| key == name)?;
+        value.as_ref()
+    }
+}
+
 /// A decoded record's metadata, such as its timestamp, its window and whether it is a tombstone.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {

@@ -9,9 +9,9 @@ use super::row::{Key, Row};
 use super::{Environment, Incident};
 use crate::catalog::{Column, PersistentQuery, Settings, Source};
 use crate::expression::coerce;
-use crate::format::{ReadError, Reading, RowReader, RowTime, RowWriter};
+use crate::format::{RawRecord, ReadError, Reading, RowReader, RowTime, RowWriter};
 use crate::plan::{Input, Plan};
-use crate::syntax::quoted;
+use crate::syntax::{SourceKind, quoted};
 use crate::{Type, Value, values};
 
 /// The decoder at a topology's source, which turns one input topic's records into keys, rows and
@@ -21,6 +21,7 @@ pub(super) struct SourceDecoder {
     /// Reads no more than the column of the time, if there is one.
     times: Option<RowReader>,
     misfits: Option<Misfits>,
+    is_table: bool,
     /// The window by which the NULL key of a joined table differs from those of the other tables.
     null_mark: Option<(i64, i64)>,
     environment: Environment,
@@ -50,6 +51,7 @@ impl SourceDecoder {
                 .map(|_| reader(&[]))
                 .transpose()?,
             misfits: None,
+            is_table: input.source.kind == SourceKind::Table,
             null_mark: None,
             environment: environment.clone(),
             fails_on_time: settings.flag("ksql.timestamp.throw.on.invalid") == Some(true),
@@ -157,6 +159,15 @@ impl Decoder<Key, Row> for SourceDecoder {
     }
 
     fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<Key, Row>>> {
+        if self.is_table && RawRecord::from(raw).truncated_table().is_some() {
+            let message = format!(
+                "{}-{} at offset {}: the table was truncated, and a running query keeps its rows",
+                raw.topic, raw.partition, raw.offset
+            );
+            (self.environment.log)(Incident::Failed { message });
+            return Ok(None);
+        }
+
         let mut values = Vec::new();
         let reading = match self.rows.read(&raw.into(), &mut values) {
             Ok(reading) => reading,
