@@ -152,8 +152,8 @@ fn read(path: &Path) -> io::Result<BTreeSet<Grant>> {
 fn change(path: &Path, edit: impl FnOnce(&mut BTreeSet<Grant>)) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     private::create_folder(folder)?;
-    let folder = File::open(folder)?;
-    folder.lock()?;
+    let turn = private::create_file(folder.join("connect-files.lock"))?;
+    turn.lock()?;
 
     let before = read(path)?;
     let mut grants = before.clone();
@@ -167,7 +167,7 @@ fn change(path: &Path, edit: impl FnOnce(&mut BTreeSet<Grant>)) -> io::Result<()
     file.write_all(&serde_json::to_vec_pretty(&Stored { version, grants })?)?;
     file.sync_data()?;
     fs::rename(draft, path)?;
-    folder.sync_all()
+    File::open(folder)?.sync_all()
 }
 
 #[cfg(test)]
