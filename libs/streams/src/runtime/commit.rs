@@ -155,7 +155,7 @@ impl StreamThread {
     /// commit, and then completes the commit.
     pub(super) fn advance_commit(&mut self) -> Result<(), ThreadError> {
         while let Commit::Flushing(writes) = self.commit
-            && self.writer.flush(self.now)?
+            && (self.writer.flush(self.now)? || self.may_overtake(writes))
         {
             self.commit = self.step_after(writes);
         }
@@ -174,6 +174,14 @@ impl StreamThread {
             self.complete_commit()?;
         }
         Ok(())
+    }
+
+    /// Tells whether the next step need not wait for the acknowledgement of `writes`. The producer
+    /// ends a transaction only after all its records, so its offsets may travel beside them.
+    fn may_overtake(&self, writes: Writes) -> bool {
+        matches!(writes, Writes::OffsetsTopic)
+            && self.plan.settings.is_exactly_once
+            && self.writer.is_handed_over()
     }
 
     /// Sends the records of a commit without waiting between them, since a transaction makes them

@@ -149,6 +149,11 @@ impl Writer {
         Ok(self.is_acknowledged() && self.is_ready())
     }
 
+    /// Returns whether the producer has taken all records, and takes further calls.
+    pub(crate) fn is_handed_over(&self) -> bool {
+        self.outbox.is_empty() && self.is_ready()
+    }
+
     /// Adds the offsets to the transaction and starts committing it.
     pub(crate) fn commit(&mut self, offsets: GroupOffsets) {
         self.is_dirty = true;
