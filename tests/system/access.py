@@ -119,14 +119,16 @@ class ConnectorsFiles(unittest.TestCase):
         ]:
             has(refusal, "you cannot read it yourself")
 
-        (self.place.path / "link").symlink_to("public")
-        call("PUT", f"{it.urls['connect']}/connectors/x/config", self.source("link"))
+        self.place.run("mkdir", "--mode=777", "hers")
+        for name, file in ("x", "public"), ("later", "hers/later"):
+            config = {**self.source(file), "topic": name}
+            call("PUT", f"{it.urls['connect']}/connectors/{name}/config", config)
         until("her file is read", lambda: it.status("x").count("RUNNING") == 2)
-        self.place.run("ln", "-sf", "private", "link")
-        until("the other file is refused", lambda: "FAILED" in it.status("x"))
-        requests.post(f"{it.urls['connect']}/connectors/x/tasks/0/restart", timeout=PATIENCE_S)
-        it.until_refused("x")
-        lacks(it.ottla("tail", "link"), "private")
+        until("the task waits", lambda: "The task waits for it" in self.place.log())
+        self.place.run(*NOBODY, "ln", "-s", "../private", "hers/later")
+        until("the open file is refused", lambda: "author cannot open" in self.place.log())
+        it.until_refused("later")
+        lacks(it.ottla("topic", "list"), "later")
 
     def test_a_grant_ends_with_its_connector_and_a_patch_gives_none(self) -> None:
         it, url = self.it, f"{self.it.urls['connect']}/connectors"
