@@ -25,7 +25,7 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
 /// [routes](ottla_link::link::set_routes) to the node.
 pub(crate) type InheritedSettings = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
 
-/// What a part reports when it is ready: the addresses that it has bound, and whether callers have
+/// The report of a part that is ready: the addresses that it has bound, and whether callers have
 /// to log in.
 pub(crate) type Listening = (Vec<SocketAddr>, bool);
 

@@ -423,7 +423,11 @@ impl Variables {
             let is_of_controller = controllers
                 .split(',')
                 .any(|other| other.trim().eq_ignore_ascii_case(name));
-            address.rsplit_once(':').filter(|_| !is_of_controller)
+            if is_of_controller {
+                None
+            } else {
+                address.rsplit_once(':')
+            }
         })
     }
 

@@ -90,9 +90,8 @@ pub(crate) fn sql(arguments: &[String]) -> Result<(), String> {
 /// Runs the command `ksql`, which sends statements to a server.
 pub(crate) fn ksql(arguments: &[String]) -> Result<(), String> {
     let Ksql { login, script, url } = parse_options("ksql", arguments);
-    // A password comes before a script on the standard input.
-    let (keys, authorization) = login.read()?;
     script.run(async {
+        let (keys, authorization) = login.read()?;
         RemoteBackend::connect(&url, &keys, authorization)
             .await
             .map(Backend::Remote)

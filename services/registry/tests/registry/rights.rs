@@ -127,7 +127,8 @@ fn a_subject_has_the_acls_of_its_topic() {
         let message = call("reader", "DELETE /subjects/orders-value", "").json()["message"].clone();
         assert_eq!(
             message,
-            "this needs the permission Delete on the topic orders"
+            "this needs the permission Delete on the topic orders. An administrator grants it by: \
+             ottla user grant reader --delete orders"
         );
     }
 }
