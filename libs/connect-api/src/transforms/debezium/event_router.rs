@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::is_envelope;
 use super::json_payload::ExpansionOptions;
+use crate::pipeline::is_broadcast_truncate;
 use crate::transforms::extract_field::extract;
 use crate::transforms::fields::{
     NullReplacement, SchemaCache, colon_parts, derive_struct_schema, require_field,
@@ -311,7 +312,9 @@ impl Transform for EventRouter {
                     Error::record("A row of the outbox table was updated.").with_key(ON_UPDATE)
                 );
             }
-            Some("u" | "d" | "t") => return Ok(None),
+            Some("u" | "d") => return Ok(None),
+            // Java fails on a TRUNCATE, which Debezium sends only on request.
+            Some("t") if is_broadcast_truncate(&record) => return Ok(None),
             _ => {}
         }
 
