@@ -82,6 +82,7 @@ fn only_a_new_directory_is_restored() {
             let (sender, events) = channel();
             let config = site
                 .config("kept", directory)
+                .set("processing.guarantee", "at_least_once")
                 .set("commit.interval.ms", 600_000);
             let streams = KafkaStreams::start(counting("kept"), &config, move |event| {
                 _ = sender.send(event);
