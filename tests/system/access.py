@@ -6,6 +6,7 @@ import pty
 import re
 import shlex
 import subprocess
+import tempfile
 import time
 import unittest
 
@@ -17,6 +18,8 @@ from parts import Platform
 STRINGS = "org.apache.kafka.connect.storage.StringConverter"
 SOURCE = {"connector.class": "FileStreamSource", "value.converter": STRINGS}
 NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+# That user has to reach the test's folder, which TMPDIR may keep from her.
+tempfile.tempdir = "/tmp"
 
 
 class Up:
