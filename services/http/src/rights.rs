@@ -36,7 +36,7 @@ use crate::{Ends, ErrorFormat, LocalCaller, hosts, plain_error};
 
 /// How long permissions are cached, and so how long a revoked one may still be used here.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
-/// The same for a permission that is about to be refused, so that a new grant acts at once.
+/// How long a cached refusal is trusted: briefly, so that a new grant acts at once.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(200);
 /// The name of the cluster in ACLs.
 const CLUSTER: &str = "kafka-cluster";

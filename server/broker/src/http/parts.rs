@@ -61,7 +61,7 @@ pub struct Parts {
     endpoints: Arc<[OnceLock<Endpoint>; PARTS.len()]>,
     /// The listeners that `ottla up` has started, in the same order.
     listeners: Arc<[OnceLock<String>; PARTS.len()]>,
-    /// Who can reach each port of those parts.
+    /// The ports of each part that `ottla up` has started, and who can reach them.
     ports: Arc<[OnceLock<Vec<(Reach, u16)>>; PARTS.len()]>,
     /// The settings with the trust store for the parts' certificates.
     keys: Keys,

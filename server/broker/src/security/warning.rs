@@ -1,4 +1,4 @@
-//! Who can reach a node's ports, and the warning at the start about those that are open.
+//! The start-up warning about ports that other machines can reach without authentication.
 
 use std::fmt;
 use std::net::SocketAddr;

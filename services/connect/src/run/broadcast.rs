@@ -33,7 +33,7 @@ pub(super) struct Broadcaster {
     lookup: Option<Lookup>,
 }
 
-/// What the copies of an event depend on.
+/// The partition count and cleanup policy of a topic that gets an event in each partition.
 #[derive(Clone, Copy)]
 struct Destinations {
     partitions: usize,

@@ -23,7 +23,7 @@ pub struct NamedFile {
     pub access: Access,
 }
 
-/// What a connector does with a file.
+/// Whether a connector reads or writes a file that its settings name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {

@@ -204,7 +204,7 @@ struct Row<'a> {
     record: &'a SinkRecord,
     layout: Rc<Layout>,
     cells: Vec<Cell<'a>>,
-    /// The same change in the table of origins.
+    /// This record's row in `_ottla_origins_v1_TABLE`, which tells a `TRUNCATE` what to delete.
     origin: Option<Box<Row<'a>>>,
 }
 

@@ -277,7 +277,8 @@ impl Settings {
                 rule("ksql.fail.on.production.error", true),
             );
 
-        // Whoever writes to the command topic could store an address or a file, which SET refuses.
+        // Only settings that SET accepts: a record written straight to the command topic could
+        // name a broker's address or a file.
         self.iter()
             .filter(|(key, _)| Self::is_known(key))
             .filter(|(key, _)| {
