@@ -29,7 +29,9 @@ pub(crate) use instance::{PipelineInputs, RunningJob};
 #[cfg(feature = "native")]
 pub use threads::ThreadHost;
 
-pub use crate::pipeline::{Steps, TABLE_HEADER, TRUNCATE_HEADER, is_broadcast_truncate};
+pub use ottla_formats::topic::{TABLE_HEADER, TRUNCATE_HEADER};
+
+pub use crate::pipeline::{Steps, is_broadcast_truncate};
 use crate::{
     Boundary, Error, Properties, SinkOffsets, SourceOffset, TopicPartition, Validation, Written,
 };

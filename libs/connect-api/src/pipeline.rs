@@ -14,4 +14,4 @@ pub(crate) use sink::SinkPipeline;
 pub(crate) use source::SourcePipeline;
 pub use steps::Steps;
 pub(crate) use steps::{Step, TransformStep};
-pub use truncates::{TABLE_HEADER, TRUNCATE_HEADER, is_broadcast_truncate};
+pub use truncates::is_broadcast_truncate;

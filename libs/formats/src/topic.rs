@@ -28,6 +28,11 @@ use crate::{DataError, Schema, Value};
 
 pub type Headers = [(Bytes, Option<Bytes>)];
 
+/// The header that names the captured table of a change event, as `PREFIX.SCHEMA.TABLE`.
+pub const TABLE_HEADER: &str = "__ottla.table.v1";
+/// The header that marks a change event as a `TRUNCATE`, with the same value.
+pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
+
 /// A decoder of either the keys or the values of one topic's records.
 #[derive(Debug, Default)]
 pub struct Reader {

@@ -68,7 +68,7 @@ pub use self::{
     runtime::waits::Wait,
     task::{Lookahead, catch, is_ahead, raise},
     testing::LiveInput,
-    topology::{Decoder, Encoder, Stage},
+    topology::{Decoder, Encoder, Stage, TableBacklog},
 };
 
 /// A shorthand for `Send + Sync + 'static`, the bound on functions that all threads of an

@@ -20,7 +20,7 @@ pub(crate) use self::captured::{CaptureEvent, Kind, SourceColumns};
 use self::changes::Change;
 pub(crate) use self::key_shape::KeyShape;
 use self::keys::{Key, KeyDecoder};
-pub(crate) use self::truncates::{TABLE_HEADER, Truncate};
+pub(crate) use self::truncates::Truncate;
 use crate::columns::{Columns, Object, VALUE, size_in_columns};
 use crate::error::{Error, Result};
 use crate::settings::{Mode, TableSettings};

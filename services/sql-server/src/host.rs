@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_base::tree::IntoTree as _;
 use ottla_http::Operation;
@@ -9,10 +10,11 @@ use ottla_kafka::ConsumerRecord;
 use ottla_kafka::admin::ConfigResource;
 use ottla_sql::Notice;
 use ottla_sql::catalog::{Catalog, PersistentQuery, Settings};
-use ottla_sql::command::TopicFacts;
+use ottla_sql::command::{Contents, TopicFacts};
 use ottla_sql::executor::{Host, Permission, Status, Topics};
 use ottla_sql::run::Environment;
 use serde_json::{Value as Json, json};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::context::{Context, environment};
 use crate::error::{Error, Result};
@@ -22,6 +24,8 @@ use crate::server::processing_log::redact_values;
 /// The records that are looked at, at each end of a topic.
 const SAMPLE_RECORDS: i64 = 1_000;
 const SAMPLE_BYTES_MAX: usize = 8 << 20;
+/// A statement reads a topic for at most this long. Its query widens for the records after that.
+const SCAN_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Host for Context {
     type Error = Error;
@@ -102,24 +106,32 @@ impl Host for Context {
     }
 
     async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>> {
-        let mut spans = scan::spans_of(&self.clients.admin()?, topic).await?;
-        spans.retain(|_, span| !span.is_empty());
-        let each = (SAMPLE_RECORDS / spans.len().max(1) as i64).max(10);
-        let tails = spans.iter().map(|(partition, span)| {
-            (
-                partition.clone(),
-                (span.end - each).max(span.start + each)..span.end,
-            )
-        });
-        let tails: Spans = tails.into_map();
+        read_ends(self, topic, SAMPLE_RECORDS).await
+    }
 
-        // The first offsets may be those of aborted transactions, or have been compacted away.
-        let (mut samples, newest) = tokio::try_join!(
-            read_first_records(self, spans, each),
-            read_first_records(self, tails, each)
-        )?;
-        samples.extend(newest);
-        Ok(samples)
+    async fn scan(
+        &self,
+        topic: &str,
+        mut visit: impl FnMut(&[ConsumerRecord]) -> ottla_sql::Result<()>,
+    ) -> Result {
+        let spans = scan::spans_of(&self.clients.admin()?, topic).await?;
+        let mut scan = Scan::start(&self.clients.config, spans)?;
+        let deadline = Instant::now() + SCAN_PATIENCE;
+        while Instant::now() < deadline
+            && let Ok(next) = timeout_at(deadline, scan.next()).await
+            && let Some(records) = next?
+        {
+            self.compute(|| visit(&records))?;
+        }
+        Ok(())
+    }
+
+    async fn contents(&self, topic: &str) -> Contents {
+        // The statement reports a topic that may not be read, or its query does.
+        match timeout(SCAN_PATIENCE, read_ends(self, topic, 1)).await {
+            Ok(Ok(samples)) => Contents::of(&samples),
+            _ => Contents::Unknown,
+        }
     }
 
     async fn facts(&self, name: &str) -> Result<Option<TopicFacts>> {
@@ -147,6 +159,7 @@ impl Host for Context {
                 .map_or(1, |first| first.replicas.len() as i16),
             retention_ms: setting("retention.ms").and_then(|text| text.parse().ok()),
             message_bytes_max: setting("max.message.bytes").and_then(|text| text.parse().ok()),
+            contents: Contents::Unknown,
         }))
     }
 
@@ -247,6 +260,28 @@ impl Host for Context {
             Permission::Write(topic) => self.need_on_topic(Operation::Write, topic).await,
         }
     }
+}
+
+/// Reads about `count` of a topic's oldest records, followed by as many of its newest.
+async fn read_ends(context: &Context, topic: &str, count: i64) -> Result<Vec<ConsumerRecord>> {
+    let mut spans = scan::spans_of(&context.clients.admin()?, topic).await?;
+    spans.retain(|_, span| !span.is_empty());
+    let each = (count / spans.len().max(1) as i64).max(10);
+    let tails = spans.iter().map(|(partition, span)| {
+        (
+            partition.clone(),
+            (span.end - each).max(span.start + each)..span.end,
+        )
+    });
+    let tails: Spans = tails.into_map();
+
+    // The first offsets may be those of aborted transactions, or have been compacted away.
+    let (mut samples, newest) = tokio::try_join!(
+        read_first_records(context, spans, each),
+        read_first_records(context, tails, each)
+    )?;
+    samples.extend(newest);
+    Ok(samples)
 }
 
 /// Samples the first records of each partition's offset range in `spans`. Reads at most `each`

@@ -20,6 +20,7 @@ pub(crate) use self::settings::{CLOCK_DELAY, OFFSET_RESET, TABLE_ROWS};
 pub use self::source::{Column, Source};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
 pub(crate) use self::source::{Role, SourceWindow, TimestampColumn};
+pub use self::widening::Widening;
 use crate::command::{Change, Command};
 pub use crate::format::Format;
 use crate::syntax::{CustomTypes, Name, Query, SourceKind, Statement, parse};

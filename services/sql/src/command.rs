@@ -10,11 +10,12 @@ mod properties;
 
 use std::collections::BTreeMap;
 
+use ottla_client::ConsumerRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{PersistentQuery, Settings, Source};
-use crate::format::Registry;
 use crate::format::registered::Registration;
+use crate::format::{RawRecord, Registry};
 use crate::{Error, Result, Type};
 
 /// The version of the JSON of a command.
@@ -95,6 +96,31 @@ pub struct TopicFacts {
     pub retention_ms: Option<i64>,
     /// `max.message.bytes`, if it is known.
     pub message_bytes_max: Option<i32>,
+    /// What the topic holds. It is looked at only for a query that reads a table.
+    pub contents: Contents,
+}
+
+/// The kind of records that a topic holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Contents {
+    #[default]
+    Unknown,
+    Empty,
+    Records,
+    /// The changes of captured tables.
+    Changes,
+}
+
+impl Contents {
+    /// Judges a topic by some of its oldest and newest records.
+    pub fn of(samples: &[ConsumerRecord]) -> Self {
+        let is_change = |record: &ConsumerRecord| RawRecord::from(record).table().is_some();
+        match samples {
+            [] => Self::Empty,
+            _ if samples.iter().any(is_change) => Self::Changes,
+            _ => Self::Records,
+        }
+    }
 }
 
 /// The result of validating a statement: the command to write, its effects on topics and subjects,

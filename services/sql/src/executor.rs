@@ -25,7 +25,7 @@ pub use self::changes::Change;
 pub use self::session::{Body, Parsed, Session};
 pub use self::sources::{Bounded, Found, Relation};
 use crate::catalog::{Catalog, PersistentQuery, Settings};
-use crate::command::TopicFacts;
+use crate::command::{Contents, TopicFacts};
 use crate::run::Environment;
 use crate::syntax::{Show, Statement, Values};
 use crate::topics::check_writable;
@@ -62,6 +62,21 @@ pub trait Host {
 
     /// Returns some of a topic's oldest records, followed by some of its newest.
     async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>, Self::Error>;
+
+    /// Gives `visit` all records of a topic, or as many as can be read in a few seconds. The default
+    /// suits a host whose samples are whole topics.
+    async fn scan(
+        &self,
+        _topic: &str,
+        _visit: impl FnMut(&[ConsumerRecord]) -> Result<()>,
+    ) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Tells what a topic holds. The default suits a host without captures and caches.
+    async fn contents(&self, _topic: &str) -> Contents {
+        Contents::Unknown
+    }
 
     /// Looks up a topic's partition count, replication factor and retention. Returns `None` if the
     /// topic does not exist.

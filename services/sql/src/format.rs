@@ -5,11 +5,13 @@ mod delimited;
 mod kafka;
 mod objects;
 mod observed;
+mod open;
 mod reader;
 #[cfg_attr(not(feature = "formats"), path = "format/unregistered.rs")]
 pub(crate) mod registered;
 mod shape;
 mod structured;
+mod survey;
 mod times;
 mod writer;
 
@@ -19,10 +21,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::delimited::fuzz_delimited;
 pub(crate) use self::objects::ObjectColumns;
 pub(crate) use self::observed::{Guess, TopicInference};
-pub(crate) use self::reader::RowTime;
-pub(crate) use self::reader::{RawRecord, ReadError};
+pub(crate) use self::open::{Cause, ELEMENTS, Finding, OpenColumns, OpenTypes};
+pub(crate) use self::reader::{RawRecord, ReadError, RowTime, UNNAMED_ROWS_ADVICE};
 pub use self::reader::{Reading, RowReader};
 pub use self::registered::Registry;
+pub(crate) use self::shape::{COLUMNS_MAX, FIELDS_MAX};
+pub(crate) use self::survey::Survey;
 pub(crate) use self::writer::{PayloadWriter, RowWriter};
 use crate::catalog::Source;
 use crate::syntax::quoted;

@@ -9,6 +9,8 @@ mod joins;
 mod relations;
 mod result;
 
+use std::sync::atomic::Ordering;
+
 pub(crate) use self::aggregation::Aggregation;
 use self::joins::Joins;
 pub(crate) use self::joins::{JoinStep, Side, Strategy};
@@ -64,6 +66,10 @@ pub(crate) struct Plan {
     pub state: String,
     /// `None` for a query of planner version 1 or 2, whose windows have ksqlDB's grace periods.
     pub(crate) creation: Option<Creation>,
+    /// Whether it uses a struct as a whole, and so needs the fields that it does not name.
+    pub(crate) reads_objects: bool,
+    /// A count that differs between two plans of one query if only one divides integers somewhere.
+    pub(crate) integer_divisions: usize,
 }
 
 /// A stream or table that a query reads, with the columns that it uses.
@@ -165,6 +171,8 @@ impl Plan {
                 .collect(),
             state: String::new(),
             creation,
+            reads_objects: false,
+            integer_divisions: 0,
             inputs,
         };
 
@@ -186,6 +194,8 @@ impl Plan {
             aggregation.groups_nulls = !aggregation.is_keyed || !has_scattered_nulls;
         }
         selection.finish(&mut plan, &scope, target)?;
+        plan.reads_objects = scope.whole_objects.load(Ordering::Relaxed) > 0;
+        plan.integer_divisions = scope.integer_divisions.load(Ordering::Relaxed);
         Ok(plan)
     }
 

@@ -9,6 +9,7 @@ mod push;
 mod row;
 mod table;
 mod topology;
+mod truncates;
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,10 +26,9 @@ pub use self::push::{Change, PushQuery};
 pub(crate) use self::row::fuzz_row;
 pub use self::table::{Lookup, Materialization};
 pub use self::topology::Job;
-use crate::catalog::Column;
-use crate::expression::{Context, coerce};
+use crate::catalog::Widening;
+use crate::expression::Context;
 use crate::format::Registry;
-use crate::plan::comma_separated;
 use crate::{Type, Value};
 
 /// The external services that a query uses: schema registry, clock, random seed and error log. The
@@ -63,14 +63,9 @@ pub enum Incident {
         /// The bytes of the unreadable key or value.
         bytes: Option<Bytes>,
     },
-    /// A number does not fit the columns that were inferred. The query stops before the record, and
-    /// can go on after [`Catalog::widen`](crate::catalog::Catalog::widen).
-    TooNarrow {
-        /// The topic of the record.
-        topic: String,
-        /// The columns that would hold it.
-        wider: Vec<Column>,
-    },
+    /// The columns that were inferred do not cover a record. The query stops before it, and can go
+    /// on after [`Catalog::widen`](crate::catalog::Catalog::widen).
+    TooNarrow(Widening),
     /// An expression gave NULL for an error, or a record was late.
     Failed {
         /// The reason.
@@ -112,13 +107,7 @@ impl fmt::Display for Incident {
                     "{topic}-{partition} at offset {offset}: the {part} cannot be read: {message}"
                 )
             }
-            Self::TooNarrow { topic, wider } => {
-                write!(
-                    f,
-                    "a number in {topic} needs the columns ({})",
-                    comma_separated(wider)
-                )
-            }
+            Self::TooNarrow(widening) => widening.fmt(f),
             Self::Failed { message } => f.write_str(message),
         }
     }
@@ -199,7 +188,7 @@ impl Evaluator {
             .iter_mut()
             .zip(self.row_types.iter().flat_map(|types| &**types))
         {
-            if let Some(wide) = coerce(value.clone(), ty) {
+            if let Some(wide) = ends::conform(value, ty) {
                 *value = wide;
             }
         }

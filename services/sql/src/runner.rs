@@ -22,7 +22,7 @@ pub use self::case::Case;
 pub(crate) use self::command::COMMAND;
 use self::schemas::Schemas;
 use crate::catalog::{Catalog, PersistentQuery, Purpose, Settings, Source};
-use crate::command::{Command, Effect, Request, TopicFacts};
+use crate::command::{Command, Contents, Effect, Request, TopicFacts};
 use crate::run::{Environment, Incident, local_task, to_consumer_record};
 use crate::syntax::{self, Statement};
 use crate::{Error, ErrorKind, Result};
@@ -35,6 +35,7 @@ const IMPLIED_TOPIC: TopicFacts = TopicFacts {
     replicas: 1,
     retention_ms: None,
     message_bytes_max: None,
+    contents: Contents::Unknown,
 };
 /// Turns on an experiment of ksqlDB that has other rules for keys.
 const NEW_PLANNER: &str = "ksql.new.query.planner.enabled";

@@ -149,7 +149,7 @@ pub(crate) fn to_decimal(value: &Value) -> Option<BigDecimal> {
 }
 
 /// Compares two values of one type. NULL is the greatest value, and NaN the greatest number.
-/// Integers may stand for decimals, as they do in the state of a query that was widened.
+/// Other numbers may stand for decimals, as they do in the state of a query that was widened.
 pub fn order(left: &Value, right: &Value) -> Ordering {
     match (left, right) {
         (Value::Int64(a), Value::Int64(b)) | (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
@@ -161,8 +161,8 @@ pub fn order(left: &Value, right: &Value) -> Ordering {
             .partial_cmp(b)
             .unwrap_or_else(|| a.is_nan().cmp(&b.is_nan())),
         (Value::Decimal(a), Value::Decimal(b)) => a.cmp(b),
-        (Value::Int32(_) | Value::Int64(_), Value::Decimal(_))
-        | (Value::Decimal(_), Value::Int32(_) | Value::Int64(_)) => {
+        (Value::Int32(_) | Value::Int64(_) | Value::Float64(_), Value::Decimal(_))
+        | (Value::Decimal(_), Value::Int32(_) | Value::Int64(_) | Value::Float64(_)) => {
             to_decimal(left).cmp(&to_decimal(right))
         }
         (Value::Boolean(a), Value::Boolean(b)) => a.cmp(b),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_client::ProducerRecord;
 use ottla_sql::Result;
 use ottla_sql::catalog::{Catalog, Settings};
-use ottla_sql::command::{Command, Decision, Effect, Request, TopicFacts};
+use ottla_sql::command::{Command, Contents, Decision, Effect, Request, TopicFacts};
 use ottla_sql::run::Environment;
 use ottla_sql::syntax::{self, Query, Statement};
 
@@ -54,6 +54,7 @@ impl Session {
                         replicas: 3,
                         retention_ms: Some(7),
                         message_bytes_max: None,
+                        contents: Contents::Unknown,
                     },
                 );
             }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::failure::{Failure, Stage, describe_format};
-use super::truncates::{self, TRUNCATE_HEADER, is_broadcast_truncate};
+use super::truncates::{self, is_broadcast_truncate};
 use crate::catalogue::aliases;
+use crate::host::TRUNCATE_HEADER;
 use crate::host::{ConsumedRecord, ProducedRecord};
 use crate::{
     Catalogue, Context, Converter, ConverterPlugin, Error, ErrorKind, Header, Plugin, Predicate,

@@ -3,14 +3,11 @@
 //! The event's meaning is in its headers, so it outlasts the loss of its value. The worker writes
 //! it to every partition of its topic, where it removes the earlier records of its table.
 
+use ottla_formats::topic::TRUNCATE_HEADER;
+
 use super::steps::Step;
 use crate::transforms::drops_deletes;
 use crate::{Error, Record, Result, SchemaAndValue, TransformPlugin};
-
-/// The header that names the table of a change event.
-pub const TABLE_HEADER: &str = "__ottla.table.v1";
-/// The header that marks a change event as a `TRUNCATE`.
-pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
 
 const UNWRAPPERS: [&str; 2] = [".ExtractNewRecordState", ".UnwrapFromEnvelope"];
 

@@ -244,7 +244,20 @@ impl ValueDecoder<'_, '_> {
             }
             (Token::String, ..) => {
                 *self.has_doubt = true;
-                convert_string(schema, &self.json.string()?)
+                let text = self.json.string()?;
+                if node.is_complete
+                    && schema
+                        .logical()
+                        .is_none_or(|logical| logical == Logical::Decimal)
+                    && is_code(&text)
+                {
+                    Err(type_mismatch(
+                        schema.type_name(),
+                        format_args!("the string {}", java::quoted(&text)),
+                    ))
+                } else {
+                    convert_string(schema, &text)
+                }
             }
             (token, ..) => self
                 .json
@@ -377,6 +390,12 @@ fn is_unlikely_double(text: &str) -> bool {
         .next()
         .unwrap_or_default();
     digits.len() > DOUBLE_DIGITS + 3 || !text.contains('.')
+}
+
+/// Tells whether digits begin with a sign or a zero that a number would lose, as those of a postal
+/// code or a telephone number do.
+fn is_code(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'+' | b'0', rest @ ..] if !rest.is_empty() && rest.iter().all(u8::is_ascii_digit))
 }
 
 /// Parses a decimal number as an integer, truncating it if `cut_fraction`. Returns `None` if the

@@ -3,7 +3,7 @@
 use super::table::View;
 use super::{GlobalKTable, GraphPosition, JoinKind, KStream, KTable};
 use crate::task::Task;
-use crate::topology::{NodeKind, Timing};
+use crate::topology::{NodeKind, TableBacklog, Timing};
 use crate::{Data, Error, Record, Result, Serde, Shared};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
@@ -63,14 +63,14 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 
     /// Lets the join with a table that has made this stream give an event the row of its own time,
     /// even if an outer join has held the event back. That needs watermarks. `is_derived` says
-    /// that another application writes the table. An event up to `backlog_end_ms` that is older
-    /// than its key's first row meets the row of that time.
+    /// that another application writes the table. The rows of its `backlog` also meet events
+    /// that are older than they are.
     ///
     /// The table must have a store of its own that nothing else reads, no key whose bytes begin
     /// with 0xff, and no row of zero bytes.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_table_history(self, is_derived: bool, backlog_end_ms: Option<i64>) -> Self {
+    pub fn with_table_history(self, is_derived: bool, backlog: Option<TableBacklog>) -> Self {
         let stores = self.place.topology().nodes[self.place.node].stores.clone();
         if let [store] = stores[..] {
             let mut topology = self.place.topology();
@@ -78,7 +78,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
             if let Some((table, _)) = topology.stores[store].table {
                 let timing = &mut topology.nodes[table].timing;
                 timing.is_derived_table = is_derived;
-                timing.backlog_end_ms = backlog_end_ms;
+                timing.backlog = backlog;
             }
         }
         self
@@ -151,9 +151,12 @@ fn row_for_event<K: Serde, T: Serde>(
             if task.is_before_history(store) {
                 return Err(Error::late(task.timestamp));
             }
-            if let Some(end_ms) = task.backlog_end_ms(store)
+            if let Some(TableBacklog {
+                end_ms,
+                has_versions,
+            }) = task.backlog(store)
                 && task.timestamp <= end_ms
-                && task.precedes_backlog_row(store, key, end_ms)?
+                && (!has_versions || task.precedes_backlog_row(store, key, end_ms)?)
             {
                 return Ok(task.replaced_row(store, key, end_ms)?.unwrap_or(row));
             }

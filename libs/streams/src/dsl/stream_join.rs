@@ -259,6 +259,7 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
             grace_ms: Some(unmatched.map_or(windows, |held| held.windows).grace_ms),
             open_until_ms: windows.open_until_ms,
             emits_on_close: unmatched.is_some(),
+            expects_disorder: unmatched.is_some() && windows.reports_at_end,
             keeps_order: true,
             delay_ms: unmatched.map_or(0, Unmatched::delay_ms),
             clock: Some(clock),

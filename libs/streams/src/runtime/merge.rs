@@ -351,7 +351,10 @@ fn emits_on_close(task: &Task) -> bool {
 /// timestamp order.
 fn disorder_causes(task: &Task) -> Disorder {
     windowed_inputs(task)
-        .map(|lanes| lanes.disorder)
+        .map(|lanes| Disorder {
+            is_mixed: lanes.disorder.is_mixed || lanes.timing.expects_disorder,
+            ..lanes.disorder
+        })
         .fold(Disorder::default(), Disorder::and)
 }
 

@@ -12,6 +12,7 @@
 //! A table may have a backlog: its changes up to the creation of the query. Those are read ahead,
 //! and their replaced rows stay. An event that is older than its key's first row of the backlog
 //! meets the row at the backlog's end, so a table that was loaded after the events matches them.
+//! If the backlog lacks versions, all its events meet that row, and none is kept before it.
 //!
 //! An entry's key is `PREFIX`, the length and the bytes of the table's key, and the time of the
 //! change. Its value is the replaced row, or empty if there was none. An empty entry under the
@@ -24,7 +25,7 @@ use bytes::Bytes;
 use super::Task;
 use crate::serdes::{bytes_of, put_sized};
 use crate::state::{ReadDepth, TimestampedValue, deserialize_stored};
-use crate::topology::StoreId;
+use crate::topology::{StoreId, TableBacklog};
 use crate::{Headers, Result, Serde};
 
 /// A byte that no key of the table begins with, and the version of the entries.
@@ -82,11 +83,15 @@ impl Task {
         Ok(oldest.is_some_and(|entry| entry.timestamp() > self.timestamp))
     }
 
-    /// Returns the time at which the backlog of the table in the store `id` ends, if it has one.
-    pub(crate) fn backlog_end_ms(&self, id: StoreId) -> Option<i64> {
+    /// Returns the backlog of the table in the store `id`, if it has one.
+    pub(crate) fn backlog(&self, id: StoreId) -> Option<TableBacklog> {
         let (node, _) = self.plan.topology.stores[id].table?;
-        let end_ms = self.plan.topology.nodes[node].timing.backlog_end_ms?;
-        self.plan.settings.has_watermarks.then_some(end_ms)
+        let backlog = self.plan.topology.nodes[node].timing.backlog?;
+        self.plan.settings.has_watermarks.then_some(backlog)
+    }
+
+    fn backlog_end_ms(&self, id: StoreId) -> Option<i64> {
+        self.backlog(id).map(|backlog| backlog.end_ms)
     }
 
     /// Tells whether the first row of `key` came after the record being processed, and by `end_ms`.
@@ -147,8 +152,11 @@ impl Task {
     /// Saves the table row that the current record is about to replace, if a delayed event may
     /// still have to be joined with it.
     pub(super) fn keep_replaced_row(&mut self, id: StoreId, key: &[u8]) -> Result {
-        if self.backlog_end_ms(id) >= Some(self.timestamp) {
-            return self.keep_backlog_row(id, key);
+        match self.backlog(id) {
+            Some(backlog) if backlog.end_ms < self.timestamp => {}
+            Some(backlog) if backlog.has_versions => return self.keep_backlog_row(id, key),
+            Some(_) => return Ok(()),
+            None => {}
         }
         let Some(from) = self.history_cutoff(id) else {
             return Ok(());

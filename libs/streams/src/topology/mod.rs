@@ -11,6 +11,7 @@ mod stage;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+pub use self::order::TableBacklog;
 pub(crate) use self::order::{DelayingNode, LookupStore, Timing};
 pub(crate) use self::plan::{Global, Plan, Subtopology};
 pub use self::sink::{Encoder, Produced};

@@ -32,14 +32,16 @@ pub(crate) struct Timing {
     /// Whether the node keeps a table that another application writes. Its changes are in no order
     /// across keys, and a cache may have dropped a row's first versions.
     pub is_derived_table: bool,
-    /// If the node keeps a table, the time of the last change that belongs to its backlog. Older
-    /// events meet that backlog's rows, so it is read ahead.
-    pub backlog_end_ms: Option<i64>,
+    /// If the node keeps a table, its backlog. Older events meet those rows, so it is read ahead.
+    pub backlog: Option<TableBacklog>,
     /// Whether each record replaces its key's row, so that only the last one counts.
     pub replaces_rows: bool,
     /// Whether the node emits when a window closes. It is then punctuated when only the watermark
     /// has moved.
     pub emits_on_close: bool,
+    /// Whether its windows close without a grace period although their records may be in any order.
+    /// Its time then advances only to times that have settled.
+    pub expects_disorder: bool,
     /// Whether the node passes records on to readers that may have windows.
     pub keeps_order: bool,
     /// Whether it keeps that order only in a backlog, and otherwise passes each record on at once.
@@ -48,6 +50,15 @@ pub(crate) struct Timing {
     pub delay_ms: i64,
     /// The node under which its stream time is kept, unless that is the node itself.
     pub clock: Option<NodeId>,
+}
+
+/// The changes that a joined table has had before its join was created.
+#[derive(Clone, Copy, Debug)]
+pub struct TableBacklog {
+    /// The time of the last change that belongs to it.
+    pub end_ms: i64,
+    /// Whether it has every change of each row, so that an event can meet the row of its own time.
+    pub has_versions: bool,
 }
 
 /// A processor node that holds records back until their windows close. It records the node whose
@@ -115,7 +126,7 @@ impl Timing {
 
     /// Tells whether a change of this table at `time` belongs to the backlog that is read ahead.
     pub(crate) fn is_of_backlog(self, time: i64) -> bool {
-        self.backlog_end_ms.is_some_and(|end_ms| time <= end_ms)
+        self.backlog.is_some_and(|backlog| time <= backlog.end_ms)
     }
 
     /// Builds a detector of timestamps that jump too far ahead, as when a producer's clock is fast.
@@ -252,7 +263,7 @@ fn needs_own_watermarks(plan: &Plan, subtopology: &Subtopology) -> bool {
     timings.any(|timing| {
         timing.grace_ms.is_some()
             || timing.is_derived_table
-            || timing.backlog_end_ms.is_some()
+            || timing.backlog.is_some()
             || timing.looks_up && waits_for_rows
     })
 }
@@ -290,7 +301,11 @@ impl Plan {
         let mut topics = Vec::new();
         for id in downstream_nodes(self, source) {
             let node = &self.topology.nodes[id];
-            stores.extend(&node.stores);
+            // A store just behind the source may list the table's keys, and holds no result.
+            let has_rows = |store: &&StoreId| {
+                self.topology.stores[**store].table.is_some() || !node.parents.contains(&source)
+            };
+            stores.extend(node.stores.iter().filter(has_rows));
             if matches!(node.kind, NodeKind::Sink(..)) {
                 topics.push(self.sink_topics[id].clone());
             }
@@ -342,7 +357,8 @@ fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
         grace_ms: all().filter_map(|timing| timing.grace_ms).min(),
         looks_up: all().any(|timing| timing.looks_up),
         is_derived_table: all().any(|timing| timing.is_derived_table),
-        backlog_end_ms: all().find_map(|timing| timing.backlog_end_ms),
+        backlog: all().find_map(|timing| timing.backlog),
+        expects_disorder: all().any(|timing| timing.expects_disorder),
         emits_on_close: all().any(|timing| timing.emits_on_close),
         keeps_order: all().any(|timing| timing.keeps_order),
         orders_only_backlog: all().any(|timing| timing.orders_only_backlog),

@@ -1,12 +1,8 @@
 //! The `TRUNCATE` events of Ottla's PostgreSQL connector, which every partition of a topic gets.
 
 use bytes::Bytes;
+use ottla_formats::topic::TRUNCATE_HEADER;
 use ottla_kafka::ConsumerRecord;
-
-/// The header that names the table of a change event, as `PREFIX.SCHEMA.TABLE`.
-pub(crate) const TABLE_HEADER: &str = "__ottla.table.v1";
-/// The header that marks a `TRUNCATE`, with the same value. The record's value does not matter.
-const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
 
 /// The removal of the rows that one captured table has sent through one partition.
 pub(crate) struct Truncate {

@@ -17,7 +17,7 @@ use ottla_process::private;
 use ottla_process::tasks::spawn;
 use ottla_process::{now_ms, warn_once};
 use ottla_service::Metrics;
-use ottla_sql::catalog::{Column, PersistentQuery};
+use ottla_sql::catalog::{PersistentQuery, Widening};
 use ottla_sql::run::{Incident, Materialization};
 use ottla_state_topic::Record;
 use ottla_streams::{
@@ -64,8 +64,8 @@ struct QuerySlot {
     has_failed: AtomicBool,
     /// The command topic's offset up to which the instance reflects all commands.
     settled: AtomicI64,
-    /// The topic and the wider columns that the query has stopped for.
-    widening: Mutex<Option<(String, Vec<Column>)>>,
+    /// The wider columns that the query has stopped for.
+    widening: Mutex<Option<Widening>>,
 }
 
 /// The running Streams application of a persistent query, with its materialised table if it has
@@ -321,8 +321,8 @@ impl PersistentQueries {
         let environment = environment(registry, move |incident| {
             failpoint("query", &id);
             match (incident, own_slot.upgrade()) {
-                (Incident::TooNarrow { topic, wider }, Some(slot)) => {
-                    *lock(&slot.widening) = Some((topic, wider));
+                (Incident::TooNarrow(widening), Some(slot)) => {
+                    *lock(&slot.widening) = Some(widening);
                 }
                 (incident, _) => log.log_record_error(&id, &incident),
             }
@@ -423,14 +423,16 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
             == Some(true);
         let mut failure = None;
         if revision.is_some() && (has_ended || revision != to_run.map(|query| query.revision)) {
-            revision = None;
+            let ended = revision.take();
             failure = block_in_place(|| slot.replace(None)?.streams.close().err())
                 .as_ref()
                 .map(error_with_advice);
             let widening = lock(&slot.widening).take();
-            if let Some((topic, wider)) = widening {
-                match widen(&server, id, &topic, &wider).await {
-                    Ok(()) => continue,
+            if let Some(widening) = widening {
+                match widen(&server, id, &widening).await {
+                    // Without a change, the next start would stop at the same record.
+                    Ok(next) if next == ended => {}
+                    Ok(_) => continue,
                     Err(error) => failure = Some(error.message),
                 }
             }
@@ -518,11 +520,12 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
     ));
 }
 
-/// Has all servers read `topic` with the `wider` columns in the query `id`, and in those behind it.
-async fn widen(server: &Server, id: &str, topic: &str, wider: &[Column]) -> Result {
+/// Has all servers use wider columns in the query `id`, and in those behind it. Returns the query's
+/// revision after that.
+async fn widen(server: &Server, id: &str, widening: &Widening) -> Result<Option<u64>> {
     let written = server.commands.write(|| async {
         let catalog = Arc::clone(&server.commands.read().catalog);
-        let commands = catalog.widen(id, topic, wider)?;
+        let commands = catalog.widen(id, widening)?;
         let records = commands
             .iter()
             .map(|command| Record::new(format!("query/`{id}`/widen"), command.to_bytes()));
@@ -530,8 +533,9 @@ async fn widen(server: &Server, id: &str, topic: &str, wider: &[Column]) -> Resu
     });
     written.await?;
     server.commands.catch_up().await?;
-    tracing::info!("{id}: the columns of {topic} are widened");
-    Ok(())
+    tracing::info!("{id}: the columns are widened, since {widening}");
+    let commands = server.commands.read();
+    Ok(commands.catalog.query(id).map(|query| query.revision))
 }
 
 /// Tells whether a persistent SQL query must emit every update of a row, instead of letting its

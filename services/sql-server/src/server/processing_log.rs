@@ -79,7 +79,7 @@ impl ProcessingLog {
                     "recordB64": bytes.map(|bytes| BASE64_STANDARD.encode(bytes)), "cause": [], "topic": topic,
                 }})
             }
-            Incident::Failed { .. } | Incident::TooNarrow { .. } => {
+            Incident::Failed { .. } | Incident::TooNarrow(_) => {
                 let error = json!({"errorMessage": sentence, "record": null, "cause": []});
                 json!({"type": 1, "recordProcessingError": error})
             }

@@ -14,7 +14,7 @@ use super::operator::groups::Rule;
 use super::partial_groups::PartialGroups;
 use super::worker::Newest;
 use crate::expression::{Context, Expression};
-use crate::format::{ObjectColumns, RawRecord, Reading, TopicInference};
+use crate::format::{ObjectColumns, RawRecord, Reading, TopicInference, UNNAMED_ROWS_ADVICE};
 use crate::syntax::Expr;
 use crate::{Error, Result, Value};
 
@@ -282,8 +282,7 @@ impl Reader {
         };
         if !has_own_topic && self.latest.values().any(|row| row.origin == unnamed) {
             return Err(Error::invalid(format!(
-                "The TRUNCATE at {place} meets rows that name no table. Take an incremental snapshot \
-                 of the topic's tables, and delete the records before it."
+                "The TRUNCATE at {place} meets rows that name no table. {UNNAMED_ROWS_ADVICE}"
             )));
         }
 

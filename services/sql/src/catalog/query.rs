@@ -12,7 +12,7 @@ use crate::{Error, ErrorKind, Result};
 
 /// The planner's version. Increment it when the same SQL would give other stores or internal
 /// topics.
-pub(crate) const PLANNER_VERSION: u32 = 4;
+pub(crate) const PLANNER_VERSION: u32 = 5;
 /// The most characters of a query's id that go into a topic's name. This leaves room for store
 /// names within the limit of 249.
 const ID_CHARS_MAX: usize = 100;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::{Encoding, Format, Guess, RowWriter, TopicInference};
+use crate::command::Contents;
+use crate::format::{Encoding, Format, Guess, OpenTypes, RowWriter, TopicInference};
 use crate::syntax::{MAX_COLUMNS, Query, SelectItem, SourceKind, quoted};
 use crate::{Error, ErrorKind, Result, Type};
 
@@ -51,6 +52,15 @@ pub struct Source {
     /// The part of `observed` that a persistent query stores in its place.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "guess_v1")]
     pub(crate) guess: Option<Guess>,
+    /// What later records may still change about those columns, if they are of plain JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "open_v1")]
+    pub(crate) open: Option<OpenTypes>,
+    /// Whether the query that reads this table keeps its keys, so that it can follow a `TRUNCATE`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_captured: bool,
+    /// Whether a cache may have dropped versions of this table's rows that a join's backlog needs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lacks_versions: bool,
     /// Whether the query that reads this source selects `*`.
     #[serde(skip)]
     pub(crate) is_starred: bool,
@@ -129,6 +139,9 @@ impl Source {
             statement: String::new(),
             observed: None,
             guess: None,
+            open: None,
+            is_captured: false,
+            lacks_versions: false,
             unlisted: 0,
             is_starred: false,
         }
@@ -258,10 +271,19 @@ impl Source {
         Self {
             name: name.to_owned(),
             guess: self.observed.as_deref().map(TopicInference::guess),
+            open: OpenTypes::of(&self),
             observed: None,
             is_starred: false,
             ..self
         }
+    }
+
+    /// Tells whether this is a table to which a capture may send a `TRUNCATE`. An empty topic counts
+    /// by its name, since a capture's topics are called `PREFIX.SCHEMA.TABLE`.
+    pub(crate) fn may_be_captured(&self, contents: Contents) -> bool {
+        let is_of_capture = contents == Contents::Changes
+            || contents == Contents::Empty && self.topic.contains('.');
+        self.kind == SourceKind::Table && !self.is_derived && is_of_capture
     }
 
     /// Returns the columns that have grown since `earlier`, a previous schema inferred from the

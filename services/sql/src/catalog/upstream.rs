@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_streams::{Stage, StreamsConfig};
 
-use super::{Catalog, PersistentQuery, Settings, SinkOrder, TABLE_ROWS};
+use super::{Catalog, PersistentQuery, Settings, SinkOrder, Source, TABLE_ROWS};
 use crate::run::Environment;
 use crate::syntax::SourceKind;
 
@@ -95,6 +95,16 @@ impl Catalog {
                 .filter(joins_by_time)
                 .flat_map(|reader| self.upstream_queries(reader))
                 .any(|writer| writer.id == query.id)
+    }
+
+    /// Tells whether a query's cache may have merged some of the changes in the topic of `table`.
+    pub(crate) fn is_written_by_cache(&self, table: &Source) -> bool {
+        let writes_all = |writer: &PersistentQuery| {
+            writer.settings.cache_bytes() == Some(0) || self.needs_every_change(writer)
+        };
+        table.kind == SourceKind::Table
+            && table.is_derived
+            && !self.writers_of_topic(&table.topic).any(writes_all)
     }
 
     /// Returns the persistent queries that write their results to `topic`.

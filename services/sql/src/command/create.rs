@@ -2,7 +2,7 @@
 
 use super::decide::{StatementValidator, capitalized_kind, format_command_id};
 use super::properties::{COMMON, Properties, WITHOUT_QUERY, prefixed};
-use super::{Change, Decision, Effect, RETENTION_FROM_WRITE, TopicFacts};
+use super::{Change, Contents, Decision, Effect, RETENTION_FROM_WRITE, TopicFacts};
 use crate::catalog::{
     Column, Creation, OFFSET_RESET, PLANNER_VERSION, PersistentQuery, Purpose,
     RETENTION_MS_DEFAULT, Role, Settings, Source, kind_name,
@@ -658,10 +658,11 @@ impl StatementValidator<'_> {
         id: String,
         purpose: Purpose,
         select: String,
-        sources: Vec<Source>,
+        mut sources: Vec<Source>,
         sink: Source,
         retention_ms: Option<i64>,
     ) -> Result<PersistentQuery> {
+        self.note_contents(&mut sources);
         // The topic of a source table may be yet to be created.
         let is_missing = purpose == Purpose::Keep && self.topic_metadata(&sink).is_err();
         let creation = self.creation(if is_missing { &[] } else { &sources }, retention_ms)?;
@@ -702,6 +703,22 @@ impl StatementValidator<'_> {
             0,
         )
         .map(|_| query)
+    }
+
+    /// Decides, by the records that a new query's `sources` have now, how it treats their tables.
+    fn note_contents(&self, sources: &mut [Source]) {
+        let contents = |source: &Source| {
+            let facts = self.request.cluster.topic(&source.topic);
+            facts.map_or(Contents::Empty, |facts| facts.contents)
+        };
+        let has_records =
+            |source: &Source| matches!(contents(source), Contents::Records | Contents::Changes);
+        let has_backlog = sources[0].kind == SourceKind::Stream && has_records(&sources[0]);
+        for source in sources {
+            source.is_captured = source.may_be_captured(contents(source));
+            source.lacks_versions =
+                has_backlog && has_records(source) && self.catalog.is_written_by_cache(source);
+        }
     }
 
     /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the
@@ -764,6 +781,10 @@ impl StatementValidator<'_> {
                 query.saves_offsets = running.saves_offsets;
                 query.creation = running.creation;
                 query.is_widened = running.is_widened;
+                for (source, stored) in query.sources.iter_mut().zip(&running.sources) {
+                    source.is_captured = stored.is_captured;
+                    source.lacks_versions = stored.lacks_versions;
+                }
                 if self.request.settings.get(OFFSET_RESET).is_none() {
                     match running.settings.get(OFFSET_RESET) {
                         Some(start) => query.settings.set(OFFSET_RESET, start)?,

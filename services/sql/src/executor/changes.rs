@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use super::{Executor, Found, Host, NEEDS_SERVER, Parsed};
-use crate::catalog::{Catalog, OFFSET_RESET, PersistentQuery};
+use crate::catalog::{Catalog, OFFSET_RESET, PersistentQuery, Source};
 use crate::command::{Decision, Effect, Request};
+use crate::format::Survey;
 use crate::run::Environment;
-use crate::syntax::{Query, SourceKind, Statement};
+use crate::syntax::{ExprKind, Query, SelectItem, SourceKind, Statement};
 use crate::topics::{self, check_writable};
 use crate::{Error, Result, entity};
 
@@ -62,10 +63,41 @@ impl<H: Host> Executor<'_, H> {
             refusal.map_or(Ok(()), |sentence| {
                 Err(Error::invalid(sentence).at(name.span))
             })?;
+            if self.settings.get(OFFSET_RESET) != Some("latest") {
+                found.source = self.survey(found.source, query).await?;
+            }
             found.source = found.source.for_query(query).into_stored(&name.text);
+            if let Some(Statement::Create(create)) = statement
+                && create.or_replace
+            {
+                for running in self.host.catalog().writers_of(&create.name.text) {
+                    found.source.continue_from(running)?;
+                }
+            }
             all.push(found);
         }
         Ok(all)
+    }
+
+    /// Extends the columns that were inferred from a sample to the whole backlog of `query`. Once it
+    /// runs, its keys and its earlier rows cannot change.
+    async fn survey(&self, source: Source, query: &Query) -> Result<Source, H::Error> {
+        // One word among numbers must not take the operators of numbers from the query.
+        let is_copied = |item: &SelectItem| match item {
+            SelectItem::Single { expr, .. } => {
+                matches!(expr.kind, ExprKind::Column { .. } | ExprKind::Field { .. })
+            }
+            _ => true,
+        };
+        let may_mix =
+            query.filter.is_none() && query.joins.is_empty() && query.select.iter().all(is_copied);
+
+        let topic = source.topic.clone();
+        let mut survey = Survey::new(source, self.host.environment().registry, may_mix)?;
+        self.host
+            .scan(&topic, |records| survey.add(records))
+            .await?;
+        Ok(survey.source)
     }
 
     /// Validates a statement that changes the catalogue (see [`Parsed::is_change`]), and returns
@@ -169,16 +201,23 @@ impl<H: Host> Executor<'_, H> {
 
         // `INSERT INTO` then adds the rows that the same SELECT has given. Over a declared stream
         // it begins at the end.
-        let has_stream = query_of(statement)
-            .iter()
-            .flat_map(|query| query.relations())
-            .filter_map(|relation| known.source(&relation.name.text))
-            .any(|source| source.kind == SourceKind::Stream);
+        let declared = || {
+            let relations = query_of(statement).into_iter().flat_map(Query::relations);
+            relations.filter_map(|relation| known.source(&relation.name.text))
+        };
+        let has_stream = declared().any(|source| source.kind == SourceKind::Stream);
         if !undeclared.is_empty() && !has_stream && settings.get(OFFSET_RESET).is_none() {
             settings.set(OFFSET_RESET, "earliest")?;
         }
+        let reads_table = matches!(statement, Statement::Create(create) if create.is_source)
+            || declared().any(|source| source.kind == SourceKind::Table);
         for name in catalog.topics_of(statement, &settings) {
-            topics.extend(self.host.facts(&name).await?.map(|facts| (name, facts)));
+            if let Some(mut facts) = self.host.facts(&name).await? {
+                if reads_table {
+                    facts.contents = self.host.contents(&name).await;
+                }
+                topics.insert(name, facts);
+            }
         }
 
         let Environment {

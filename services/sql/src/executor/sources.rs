@@ -121,6 +121,10 @@ impl<H: Host> Executor<'_, H> {
             // A table may be declared over a topic that a query has written under another name.
             found.source.is_derived |= found.source.kind == SourceKind::Table
                 && self.host.catalog().has_query_output(&found.source.topic);
+            if found.source.kind == SourceKind::Table {
+                let contents = self.host.contents(&found.source.topic).await;
+                found.source.is_captured = found.source.may_be_captured(contents);
+            }
             catalog.declare(found.source.for_query(query));
         }
         Ok((catalog, notices))

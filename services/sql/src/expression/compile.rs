@@ -380,7 +380,11 @@ impl<'a> Compiler<'a> {
             return functions::call_with(self, &operator.to_string(), operands.into());
         }
         self.coerce_string_literals(operands.iter_mut().collect())?;
-        arithmetic::compile(operator, operands, self.scope.rules)
+        let node = arithmetic::compile(operator, operands, self.scope.rules)?;
+        if operator == Arithmetic::Divide && matches!(node.ty, Some(Type::Integer | Type::BigInt)) {
+            self.scope.integer_divisions.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(node)
     }
 
     /// Gives quoted literals the type of the first number or boolean among the operands `nodes`, so

@@ -1,7 +1,7 @@
 //! The columns that an expression can name.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicIsize;
+use std::sync::atomic::{AtomicIsize, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 use super::{Compiler, Context, Expression, Parameters, Subquery};
@@ -92,6 +92,8 @@ pub struct Scope {
     /// The number of places where the statement reads a whole object, and not just one of its
     /// fields.
     pub(crate) whole_objects: Arc<AtomicIsize>,
+    /// The number of places where the statement divides integers, and so drops a remainder.
+    pub(crate) integer_divisions: Arc<AtomicUsize>,
     /// The types of `$1` and so on. Set only while they are being inferred.
     pub(crate) parameters: Option<Arc<Parameters>>,
     pub(crate) zone: SessionZone,
@@ -105,6 +107,15 @@ impl Scope {
         scope
     }
 
+    /// Returns a scope without columns for another part of the same statement.
+    pub(crate) fn without_columns(&self) -> Scope {
+        Scope {
+            columns: Vec::new(),
+            times: BTreeMap::new(),
+            ..self.clone()
+        }
+    }
+
     /// Creates the scope for expressions over the result of a `GROUP BY`; `input` is the scope of
     /// the rows being grouped. The new scope starts without columns.
     pub(crate) fn for_groups(input: &Scope) -> Scope {
@@ -115,6 +126,7 @@ impl Scope {
             times: BTreeMap::new(),
             subqueries: input.subqueries.clone(),
             whole_objects: input.whole_objects.clone(),
+            integer_divisions: input.integer_divisions.clone(),
             parameters: input.parameters.clone(),
             zone: input.zone.clone(),
         }

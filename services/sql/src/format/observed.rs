@@ -335,6 +335,12 @@ impl PayloadInference {
         self.format.is_none()
     }
 
+    /// Returns the shape of the sampled values, if the columns are the fields of plain JSON objects.
+    pub(super) fn plain_objects(&self) -> Option<&Shape> {
+        let has_fields = self.written.as_ref().and_then(Type::fields).is_some();
+        (self.is_plain_json() && has_fields).then_some(&self.json)
+    }
+
     /// Adapts a record's writer schema to the names and types of the columns inferred for its
     /// topic. The returned flag tells whether `schema` was among those from which the columns were
     /// inferred.
@@ -524,7 +530,7 @@ impl PayloadInference {
 }
 
 /// Parses the bytes as exactly one JSON value, or returns `None`.
-fn parse(bytes: &[u8]) -> Option<Json> {
+pub(super) fn parse(bytes: &[u8]) -> Option<Json> {
     let mut reader = Reader::of_record(bytes);
     let json = Json::read(&mut reader).ok()?;
     reader.at_end().then_some(json)

@@ -8,7 +8,7 @@ use ottla_client::ConsumerRecord;
 use ottla_formats::DataError;
 use ottla_formats::json::RowDecoder;
 use ottla_formats::time_pattern::{Dialect, TimePattern, Zone};
-use ottla_formats::topic::{self, Headers};
+use ottla_formats::topic::{self, Headers, TABLE_HEADER, TRUNCATE_HEADER};
 
 use super::conversion::ConversionState;
 use super::registered::Registry;
@@ -29,9 +29,9 @@ pub struct RawRecord<'a> {
     pub headers: &'a [(Bytes, Option<Bytes>)],
 }
 
-/// The headers of Ottla's PostgreSQL connector: the table of a change, and that of a `TRUNCATE`.
-const TABLE_HEADER: &str = "__ottla.table.v1";
-const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
+/// The cure for a `TRUNCATE` in a shared topic whose earlier records do not name their tables.
+pub(crate) const UNNAMED_ROWS_ADVICE: &str =
+    "Take an incremental snapshot of the topic's tables, and delete the records before it.";
 
 impl RawRecord<'_> {
     /// Returns the captured table whose earlier rows in this partition are gone, if the record is

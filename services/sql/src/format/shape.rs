@@ -12,9 +12,9 @@ use crate::types::MAX_PRECISION;
 use crate::{Type, Value};
 
 /// An object with more distinct names than this is taken for a map.
-const FIELDS_MAX: usize = 200;
+pub(crate) const FIELDS_MAX: usize = 200;
 /// Records with more distinct names than this are shown as text.
-const COLUMNS_MAX: usize = 2000;
+pub(crate) const COLUMNS_MAX: usize = 2000;
 /// The maximum number of fields at all levels together. Further ones appear only in `ROWVAL`.
 const ALL_FIELDS_MAX: usize = 100_000;
 /// JSON that is nested more deeply is shown as text.
@@ -337,6 +337,13 @@ impl ValueStats {
             },
         }
     }
+}
+
+/// Tells whether a double holds all digits of `number`.
+pub(super) fn fits_double(number: &Number) -> bool {
+    let mut digits = NumberStats::default();
+    digits.add(number);
+    !digits.is_beyond_double
 }
 
 /// Returns the schema's logical type, such as date or decimal. Returns `None` for any string

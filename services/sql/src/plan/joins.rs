@@ -326,10 +326,10 @@ impl Joins {
         inputs: &[Input],
     ) -> Result<(Vec<JoinStep>, Scope)> {
         let mut steps = Vec::new();
-        let mut scope = Scope::running();
+        let mut scope = relations.scope.without_columns();
         relations.add_columns_to_scope(&mut scope, 0, &inputs[0]);
         for (index, link) in (1..).zip(&self.links) {
-            let mut own = Scope::running();
+            let mut own = relations.scope.without_columns();
             relations.add_columns_to_scope(&mut own, index, &inputs[index]);
             let side = |scope: &Scope,
                         (key, is_keyed, is_repartitioned): &(Vec<Expr>, bool, bool)|

@@ -28,7 +28,9 @@ impl Relations {
             all: Vec::new(),
             scope: Scope::running(),
         };
-        for (relation, source) in query.relations().zip(sources) {
+        let is_star = |item: &SelectItem| matches!(item, SelectItem::All { .. });
+        for (relation, mut source) in query.relations().zip(sources) {
+            source.is_starred |= source.open.is_some() && query.select.iter().any(is_star);
             let qualifier = relation.qualifier();
             relations
                 .check_can_add(qualifier, &source)

@@ -10,11 +10,12 @@ use ottla_streams::{
 };
 
 use super::Evaluator;
+use super::ends::conform;
 use super::row::{Key, Row};
 use super::topology::{Flow, RESULT_STORE, TopologyAssembler};
 use crate::Value;
 use crate::catalog::Creation;
-use crate::expression::{Context, Expression, coerce};
+use crate::expression::{Context, Expression};
 use crate::functions::{Aggregate, digest};
 use crate::plan::Aggregation;
 use crate::syntax::{Window, WindowKind};
@@ -354,7 +355,7 @@ impl SharedAggregation {
         for (aggregate, state) in self.aggregates().iter().zip(&states) {
             let result = aggregate.result(state);
             row.push(match evaluator.row_types {
-                Some(_) => coerce(result.clone(), aggregate.ty()).unwrap_or(result),
+                Some(_) => conform(&result, aggregate.ty()).unwrap_or(result),
                 None => result,
             });
         }

@@ -7,7 +7,7 @@ use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Res
 use super::misfits::Misfits;
 use super::row::{Key, Row};
 use super::{Environment, Incident};
-use crate::catalog::{Column, PersistentQuery, Settings, Source};
+use crate::catalog::{Column, PersistentQuery, Settings, Source, Widening};
 use crate::expression::coerce;
 use crate::format::{RawRecord, ReadError, Reading, RowReader, RowTime, RowWriter};
 use crate::plan::{Input, Plan};
@@ -22,6 +22,7 @@ pub(super) struct SourceDecoder {
     times: Option<RowReader>,
     misfits: Option<Misfits>,
     is_table: bool,
+    is_captured: bool,
     /// The window by which the NULL key of a joined table differs from those of the other tables.
     null_mark: Option<(i64, i64)>,
     environment: Environment,
@@ -52,6 +53,7 @@ impl SourceDecoder {
                 .transpose()?,
             misfits: None,
             is_table: input.source.kind == SourceKind::Table,
+            is_captured: input.source.is_captured,
             null_mark: None,
             environment: environment.clone(),
             fails_on_time: settings.flag("ksql.timestamp.throw.on.invalid") == Some(true),
@@ -61,8 +63,8 @@ impl SourceDecoder {
 
     /// Has the decoder of a persistent query's `input` ask for wider columns, instead of skipping a
     /// record that does not fit inferred ones.
-    pub(super) fn widening(self, input: &Input) -> crate::Result<Self> {
-        let misfits = Misfits::new(input, self.environment.registry.clone())?;
+    pub(super) fn widening(self, input: &Input, reads_objects: bool) -> crate::Result<Self> {
+        let misfits = Misfits::new(input, reads_objects, self.environment.registry.clone())?;
         Ok(Self { misfits, ..self })
     }
 
@@ -87,14 +89,7 @@ impl SourceDecoder {
         let Some(misfits) = self.misfits.as_ref().filter(|_| !error.is_transient) else {
             return Ok(None);
         };
-        let wider = misfits.wider_columns(&raw.into());
-        if !wider.is_empty() {
-            let topic = raw.topic.to_string();
-            let incident = Incident::TooNarrow { topic, wider };
-            let sentence = format!("{incident}; declare them by CREATE STREAM");
-            (self.environment.log)(incident);
-            return Err(ErrorKind::Processing.because(sentence));
-        }
+        self.stop_for(misfits.wider_numbers(&raw.into()))?;
 
         if self.fails_on_bytes {
             return Ok(None);
@@ -108,6 +103,16 @@ impl SourceDecoder {
             (self.environment.log)(Incident::Failed { message });
         }
         Ok(reading)
+    }
+
+    /// Stops the query before its record, if that needs a `widening`.
+    fn stop_for(&self, widening: Option<Widening>) -> Result {
+        let Some(widening) = widening else {
+            return Ok(());
+        };
+        let sentence = format!("{widening}; declare the columns by CREATE STREAM");
+        (self.environment.log)(Incident::TooNarrow(widening));
+        Err(ErrorKind::Processing.because(sentence))
     }
 
     /// Logs a record that cannot be decoded, and returns `Ok` to skip it unless the query is set to
@@ -160,12 +165,16 @@ impl Decoder<Key, Row> for SourceDecoder {
 
     fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<Key, Row>>> {
         if self.is_table && RawRecord::from(raw).truncated_table().is_some() {
-            let message = format!(
-                "{}-{} at offset {}: the table was truncated, and a running query keeps its rows",
-                raw.topic, raw.partition, raw.offset
-            );
-            (self.environment.log)(Incident::Failed { message });
-            return Ok(None);
+            if !self.is_captured {
+                return Err(ErrorKind::Processing.because(
+                    "the table was truncated, and the query has not kept its keys, since the topic \
+                     showed no capture when the query began. DROP its result with DELETE TOPIC, and \
+                     create it again",
+                ));
+            }
+            let mut event = Record::new(Key::default(), Row::NULL, raw.timestamp);
+            event.headers.clone_from(&raw.headers);
+            return Ok(Some(event));
         }
 
         let mut values = Vec::new();
@@ -176,6 +185,10 @@ impl Decoder<Key, Row> for SourceDecoder {
                 None => return self.handle_read_error(raw, error).map(|()| None),
             },
         };
+        if let Some(misfits) = &self.misfits {
+            self.stop_for(misfits.other_types(&raw.into(), &reading, &values))?;
+        }
+
         let null_mark = self.null_mark.filter(|_| reading.key == [Value::Null]);
         Ok(Some(Record {
             key: Key {
@@ -229,8 +242,9 @@ impl SinkTypes {
         let columns: Vec<_> = pairs
             .enumerate()
             .filter(|(_, (stored, computed))| {
-                stored.ty != computed.ty
-                    || (query.is_widened && stored.ty.has_leaf(Type::is_number))
+                let may_be_older =
+                    stored.ty.has_leaf(Type::is_number) || stored.ty.contains_struct();
+                stored.ty != computed.ty || (query.is_widened && may_be_older)
             })
             .map(|(position, (stored, computed))| (position, stored.clone(), computed.ty.clone()))
             .collect();
@@ -264,13 +278,17 @@ impl SinkTypes {
         column: &Column,
         computed: &Type,
     ) -> std::result::Result<Value, String> {
+        if column.ty == Type::String && *computed != Type::String && !value.is_null() {
+            return Ok(values::text(value, computed).into());
+        }
+
         // The readers of a query's result take the digit that rounding adds.
         let ty = if self.is_derived {
             column.ty.with_carry()
         } else {
             column.ty.clone()
         };
-        narrow(value, &ty).ok_or_else(|| {
+        conform(value, &ty).ok_or_else(|| {
             format!(
                 "{} does not fit the column {column} of {}. Create it again, with the type {computed}",
                 values::text(value, computed),
@@ -280,8 +298,9 @@ impl SinkTypes {
     }
 }
 
-/// Converts `value` to `ty`, or returns `None` if that would change a number in it.
-fn narrow(value: &Value, ty: &Type) -> Option<Value> {
+/// Converts `value` to `ty`, or returns `None` if that would change a number in it. A struct
+/// gets NULL for the fields that its type has gained.
+pub(super) fn conform(value: &Value, ty: &Type) -> Option<Value> {
     let whole = || {
         let number = values::to_decimal(value).filter(BigDecimal::is_integer)?;
         number.to_i64()
@@ -296,22 +315,26 @@ fn narrow(value: &Value, ty: &Type) -> Option<Value> {
             .ok()
             .map(Value::Int32),
         (Value::Array(values), Type::Array(ty)) => {
-            let values = values.iter().map(|value| narrow(value, ty));
+            let values = values.iter().map(|value| conform(value, ty));
             values.collect::<Option<_>>().map(Value::Array)
         }
         (Value::Map(entries), Type::Map(_, ty)) => {
             let entries = entries
                 .iter()
-                .map(|(key, value)| Some((key.clone(), narrow(value, ty)?)));
+                .map(|(key, value)| Some((key.clone(), conform(value, ty)?)));
             entries.collect::<Option<_>>().map(Value::Map)
         }
         (Value::Struct(values), Type::Struct(fields)) => {
-            let values = values
-                .iter()
+            let padded = values.iter().chain(std::iter::repeat(&Value::Null));
+            let values = padded
                 .zip(fields)
-                .map(|(value, (_, ty))| narrow(value, ty));
+                .map(|(value, (_, ty))| conform(value, ty));
             values.collect::<Option<_>>().map(Value::Struct)
         }
+        (Value::Map(entries), Type::Struct(_)) if entries.is_empty() => {
+            conform(&Value::Struct(Vec::new()), ty)
+        }
+        (Value::Float64(_), Type::Decimal { .. }) => coerce(values::to_decimal(value)?.into(), ty),
         _ => coerce(value.clone(), ty),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_streams::{JoinWindows, KStream, KTable};
+use ottla_streams::{JoinWindows, KStream, KTable, TableBacklog};
 
 use super::Evaluator;
 use super::aggregation::{DAY_MS, duration};
@@ -64,8 +64,12 @@ pub(super) fn join(
                 }
                 _ => left.left_join_table(&right, move |left, right| joined(Some(left), right)),
             };
-            let is_derived = assembly.plan.inputs[index].source.is_derived;
-            Flow::Events(events.with_table_history(is_derived, assembly.backlog_end_ms))
+            let table = &assembly.plan.inputs[index].source;
+            let backlog = assembly.backlog_end_ms.map(|end_ms| TableBacklog {
+                end_ms,
+                has_versions: !table.lacks_versions,
+            });
+            Flow::Events(events.with_table_history(table.is_derived, backlog))
         }
         Strategy::Tables => {
             let left = table(left, &step.left, "left");

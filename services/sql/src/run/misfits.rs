@@ -1,10 +1,11 @@
 //! [`Misfits`]: a second look at a record that does not fit the columns inferred for its topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::catalog::{Column, Role};
+use crate::catalog::{Column, Role, Widening};
 use crate::expression::widen;
-use crate::format::{RawRecord, Reading, Registry, RowReader};
+use crate::format::{Cause, Finding, OpenColumns, RawRecord, Reading, Registry, RowReader};
 use crate::plan::Input;
 use crate::types::MAX_PRECISION;
 use crate::{Result, Type, Value};
@@ -17,6 +18,8 @@ const WIDEST: Type = Type::Decimal {
 
 /// The readers for the records that a persistent query cannot read with its inferred columns.
 pub(super) struct Misfits {
+    topic: String,
+    open: Option<OpenColumns>,
     /// Reads integers and decimals as [`WIDEST`].
     wide: RowReader,
     lenient: RowReader,
@@ -26,7 +29,11 @@ pub(super) struct Misfits {
 
 impl Misfits {
     /// Returns `None` if the columns of `input` were declared.
-    pub(super) fn new(input: &Input, registry: Option<Arc<dyn Registry>>) -> Result<Option<Self>> {
+    pub(super) fn new(
+        input: &Input,
+        reads_objects: bool,
+        registry: Option<Arc<dyn Registry>>,
+    ) -> Result<Option<Self>> {
         let Input { source, fields } = input;
         if source.guess.is_none() {
             return Ok(None);
@@ -51,7 +58,10 @@ impl Misfits {
             .enumerate()
             .filter_map(|(position, field)| Some((position, source.columns.get(*field)?.clone())))
             .filter(|(_, column)| column.role == Role::Value);
+        let open = source.open.clone();
         Ok(Some(Self {
+            topic: source.topic.clone(),
+            open: open.map(|open| OpenColumns::new(source, open, fields, reads_objects)),
             wide: RowReader::with_fields(&wide, fields, registry.clone())?.lenient(),
             lenient: RowReader::with_fields(source, fields, registry)?
                 .lenient()
@@ -60,17 +70,32 @@ impl Misfits {
         }))
     }
 
-    /// Returns the columns that have to be wider for the record's numbers, with those types.
-    pub(super) fn wider_columns(&self, record: &RawRecord<'_>) -> Vec<Column> {
+    /// Returns the wider columns that the numbers of a record need, which could not be read.
+    pub(super) fn wider_numbers(&self, record: &RawRecord<'_>) -> Option<Widening> {
         let mut row = Vec::new();
-        if self.wide.read(record, &mut row).is_err() {
-            return Vec::new();
-        }
-        let wider = self.columns.iter().filter_map(|(position, column)| {
+        self.wide.read(record, &mut row).ok()?;
+        let findings = self.columns.iter().filter_map(|(position, column)| {
             let ty = wide_enough(&column.ty, &row[*position]);
-            (ty != column.ty).then(|| Column::new(&column.name, ty, Role::Value))
+            (ty != column.ty).then(|| Finding {
+                cause: Cause::Number,
+                path: vec![column.name.clone()],
+                ty,
+                untyped: BTreeSet::new(),
+            })
         });
-        wider.collect()
+        Widening::new(&self.topic, findings.collect())
+    }
+
+    /// Returns the other types that a record needs, although it could be read as `row`.
+    pub(super) fn other_types(
+        &self,
+        record: &RawRecord<'_>,
+        reading: &Reading,
+        row: &[Value],
+    ) -> Option<Widening> {
+        let open = self.open.as_ref()?;
+        let value = record.value.filter(|_| open.may_differ(reading, row))?;
+        Widening::new(&self.topic, open.findings(value))
     }
 
     /// Reads the record with NULL for each value of another kind, as a bounded query does.

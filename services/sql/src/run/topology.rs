@@ -13,6 +13,7 @@ use super::ends::{SinkTypes, SourceDecoder, TimestampAssigner};
 use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, StoreContents};
+use super::truncates::Truncates;
 use super::{Environment, Evaluator, joins, stop_at_limit};
 use crate::catalog::{OFFSET_RESET, PersistentQuery, Purpose, Settings, SinkOrder, TABLE_ROWS};
 use crate::expression::{Context, Expression};
@@ -220,7 +221,7 @@ impl<'a> TopologyAssembler<'a> {
             &self.evaluator.environment,
         )?;
         if self.is_persistent {
-            inlet = inlet.widening(input)?;
+            inlet = inlet.widening(input, self.plan.reads_objects)?;
         }
         if input.source.kind == SourceKind::Table && !self.plan.joins.is_empty() {
             inlet = inlet.joined_as(index);
@@ -240,7 +241,10 @@ impl<'a> TopologyAssembler<'a> {
             from = from.of_table();
         }
 
-        let records = self.builder.named(&format!("Source-{index}")).stream(from);
+        let mut records = self.builder.named(&format!("Source-{index}")).stream(from);
+        if input.source.is_captured {
+            records = Truncates::follow(&self.builder, &records, index, &input.source.topic);
+        }
         Ok(if input.source.kind == SourceKind::Table {
             Flow::Updates(records)
         } else {

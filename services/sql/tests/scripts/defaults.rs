@@ -1,5 +1,7 @@
 //! Without a setting, a running query gives the answer of the same query run once.
 
+use ottla_sql::command::Contents;
+
 use super::site::{DAY, HOUR, MINUTE, Site, event};
 
 /// Returns a site whose session has no setting, with the streams `s` and `u`.
@@ -83,6 +85,50 @@ fn a_backlog_meets_the_rows_that_a_table_has_by_then() {
         "SELECT n, m FROM j",
         "SELECT n, m FROM s JOIN r ON k = id",
     );
+}
+
+#[test]
+fn a_backlog_meets_the_last_rows_of_a_table_whose_cache_has_dropped_versions() {
+    let mut site = site(1, 3);
+    site.run("CREATE TABLE counts AS SELECT k, COUNT(*) AS c FROM u GROUP BY k");
+    let start = site.now() - HOUR;
+    for round in 0..4 {
+        for step in 0..20 {
+            let time = start + (round * 20 + step) * 1_000;
+            site.write(event("s", step % 3, [step % 2, time, time]));
+            site.write(event("u", step % 3, [step % 2, 0, time]));
+        }
+        site.until_rows("SELECT SUM(c) FROM counts", &[[20 * (round + 1)]]);
+    }
+
+    for topic in ["s", "COUNTS"] {
+        site.session.topics.get_mut(topic).unwrap().contents = Contents::Records;
+    }
+    site.run("CREATE STREAM j AS SELECT s.k, n, c FROM s JOIN counts ON s.k = counts.k");
+    until_equal(
+        &mut site,
+        "SELECT n, c FROM j",
+        "SELECT n, c FROM s JOIN counts ON s.k = counts.k",
+    );
+}
+
+#[test]
+fn an_outer_join_of_a_shuffled_backlog_reports_only_rows_without_a_match() {
+    for seed in 0..3 {
+        let mut site = site(seed, 3);
+        write_shuffled(&mut site, 600);
+        site.run(
+            "CREATE STREAM j AS SELECT s.k, s.n AS a, u.n AS b FROM s LEFT JOIN u WITHIN 5 SECONDS ON s.k = u.k",
+        );
+        site.pass(10_000);
+        // A later record ends the last windows.
+        site.write(event("u", 0, [9, 0, site.now()]));
+        until_equal(
+            &mut site,
+            "SELECT a, b FROM j",
+            "SELECT s.n, u.n FROM s LEFT JOIN u ON s.k = u.k AND ABS(s.t - u.t) <= 5000",
+        );
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use ottla_protocol::{Request, Uuid};
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_sql::Value;
 use ottla_sql::catalog::PersistentQuery;
-use ottla_sql::command::{Effect, TopicFacts};
+use ottla_sql::command::{Contents, Effect, TopicFacts};
 use ottla_sql::run::Lookup;
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
@@ -204,6 +204,7 @@ impl Site {
                 replicas: 1,
                 retention_ms: None,
                 message_bytes_max: None,
+                contents: Contents::Unknown,
             },
         );
     }

@@ -91,7 +91,7 @@ fn a_query_of_the_first_planner_keeps_its_topology_when_it_is_replaced() {
     let command =
         String::from_utf8(session.run(create).unwrap().command.unwrap().to_bytes()).unwrap();
     let command = command.replace(
-        r#""planner_version":4,"partitions":[2,2]"#,
+        r#""planner_version":5,"partitions":[2,2]"#,
         r#""planner_version":1"#,
     );
     old.catalog

@@ -11,7 +11,7 @@ use std::task::{self, Poll, Waker};
 use ottla_base::tree::IntoTree as _;
 use ottla_client::ConsumerRecord;
 use ottla_sql::catalog::{Catalog, PersistentQuery};
-use ottla_sql::command::TopicFacts;
+use ottla_sql::command::{Contents, TopicFacts};
 use ottla_sql::executor::{Executor, Host, Status, Topics};
 use ottla_sql::run::Environment;
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
@@ -130,6 +130,7 @@ impl Host for Snapshot<'_> {
             replicas: *first as i16,
             retention_ms: None,
             message_bytes_max: None,
+            contents: Contents::Unknown,
         }))
     }
 

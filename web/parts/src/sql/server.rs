@@ -9,10 +9,10 @@ use ottla_base::time::{Instant, Now};
 use ottla_base::tree::IntoTree as _;
 use ottla_client::{ConsumerRecord, LinkEffect, LinkEvent, SessionConfig, Target};
 use ottla_playground::parts::Process;
-use ottla_sql::catalog::{Catalog, PersistentQuery};
+use ottla_sql::catalog::{Catalog, PersistentQuery, Widening};
 use ottla_sql::run::{Environment, Incident, Lookup, Materialization};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
-use ottla_state_topic::{Barrier, StateTopic};
+use ottla_state_topic::{Barrier, Record, StateTopic};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
 use ottla_streams::{State, StreamsConfig, Wait};
@@ -83,6 +83,8 @@ struct Run {
     outside: Arc<SimulatedEnvironment>,
     sequence: Arc<AtomicI64>,
     next_number: i64,
+    /// The wider columns that the query is stopping for.
+    widening: Option<Widening>,
 }
 
 /// A stream thread that runs a persistent query in the playground's SQL server.
@@ -298,6 +300,7 @@ impl Server {
     ) -> Result<(), String> {
         if let Some(query) = wanted
             && slot.run.is_none()
+            && !self.commands.is_appending()
             && slot.not_before <= cx.now.monotonic
         {
             slot.run = Some(self.start(query)?);
@@ -325,11 +328,12 @@ impl Server {
             .outside
             .run_at(cx.now.wall, || thread.tick(cx.now, cx.compressors));
         run.next_number = run.sequence.load(Ordering::Relaxed);
-        cx.output.stderr.extend(
-            incidents
-                .iter()
-                .map(|incident| format!("WARN {id}: {incident}\n")),
-        );
+        for incident in incidents {
+            match incident {
+                Incident::TooNarrow(widening) => run.widening = Some(widening),
+                _ => cx.output.stderr += &format!("WARN {id}: {incident}\n"),
+            }
+        }
         cx.output.stdout.extend(
             thread
                 .take_events()
@@ -344,8 +348,32 @@ impl Server {
         let Some(outcome) = thread.outcome() else {
             return Ok(());
         };
-        slot.run = None;
+        let widening = slot.run.take().and_then(|run| run.widening);
+        if let Some(widening) = widening
+            && self.widen(id, &widening)?
+        {
+            cx.output.stdout += &format!("INFO {id}: the columns are widened, since {widening}\n");
+            slot.not_before = cx.now.monotonic.plus_ms(LOOK_MS);
+            return Ok(());
+        }
         outcome.map_err(|error| error.to_string())
+    }
+
+    /// Begins to write the commands that widen the query `id`. Returns false if there are none. If
+    /// they are not written, the query stops at the same record again.
+    fn widen(&mut self, id: &str, widening: &Widening) -> Result<bool, String> {
+        let commands = self.catalog.widen(id, widening);
+        let commands = commands.map_err(|error| error.to_string())?;
+        if !commands.is_empty() && !self.commands.is_appending() {
+            let key = format!("query/`{id}`/widen");
+            let records =
+                (commands.iter()).map(|command| Record::new(key.clone(), command.to_bytes()));
+            let version = self.commands.version();
+            self.commands.take_outcome();
+            self.commands
+                .append(self.now.monotonic, version, records.collect());
+        }
+        Ok(!commands.is_empty())
     }
 
     /// Builds the topology and the Streams thread of a persistent query.
@@ -384,6 +412,7 @@ impl Server {
             outside,
             next_number: job.sequence.load(Ordering::Relaxed),
             sequence: job.sequence,
+            widening: None,
         })
     }
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use iceberg::arrow::schema_to_arrow_schema;
+use ottla_formats::topic::TABLE_HEADER;
 
 use super::LatestRows;
 use crate::columns::{KAFKA, partitions_and_timestamps, topic_id_and_header};
-use crate::decoder::{TABLE_HEADER, Truncate};
+use crate::decoder::Truncate;
 use crate::error::{Error, Result};
 use crate::table::reading::conform_batch;
 use crate::table::{DataFiles, Table};
