@@ -68,6 +68,8 @@ const answers = async (url) => (await fetch(url).catch(() => null))?.status ?? 0
 export class Cluster {
   /** @type {Process[]} */
   #processes = [];
+  /** @type {Record<string, Process>} */
+  #services = {};
   /** The nodes in order of id; node 1 serves the pages. @type {Process[]} */
   nodes = [];
   /** The address of the playground; the console is at `console/` below it. */
@@ -168,8 +170,18 @@ export class Cluster {
       lake: ["lake", ...client, `warehouse=${join(this.place, "lake")}`, "commit.ms=500", ...registry()],
     }[part];
     const file = await this.file(`${part}.properties`, [`listeners=${this.parts[part]}`, ...settings]);
-    this.#serve(part, OTTLA, [command, file]);
+    this.#services[part] = this.#serve(part, OTTLA, [command, file]);
     await this.#until(`the part ${part}`, async () => (await answers(`${this.parts[part]}/health`)) === 200);
+  }
+
+  /**
+   * Runs `test` while a part is down.
+   * @param {Part} part
+   * @param {() => Promise<void>} test
+   */
+  async without(part, test) {
+    await Promise.all([once(this.#services[part], "exit"), this.#services[part].kill("SIGKILL")]);
+    await test().finally(() => this.startPart(part));
   }
 
   /**

@@ -48,7 +48,7 @@ export const LAPTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844 };
 
 /** Only a hang reaches it: the page may be compiled without optimisation. */
-export const HANGS = 300_000;
+export const HANGS = Number(process.env.OTTLA_TEST_PATIENCE_MS ?? 300_000);
 /** No learner presses Tab more often. */
 const TABS_MAX = 80;
 
@@ -81,7 +81,7 @@ export async function inSight(page, selector, around) {
   assert.ok(beyond <= 1, `${selector} is ${beyond} px out of ${around}`);
 }
 
-export const input = (page) => page.locator(".terminal.active .entry input");
+export const input = (page) => page.locator(".terminal.active .entry textarea");
 export const log = (page) => page.locator(".terminal.active .log");
 
 export async function type(page, line) {
@@ -144,6 +144,6 @@ export async function open(browser, url, { lang, viewport, theme = "light", touc
   page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
   page.on("request", (request) => request.url().startsWith(url) || /^(data|blob):/.test(request.url()) || complaints.push(`leaves the host: ${request.url()}`));
   await page.goto(`${url}?lang=${lang}&theme=${theme}&seed=7&start=${start}${query}`);
-  await page.locator(".entry input").first().waitFor({ timeout: HANGS });
+  await page.locator(".entry textarea").first().waitFor({ timeout: HANGS });
   return { page, complaints };
 }

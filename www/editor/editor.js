@@ -56,11 +56,14 @@ class CodeEditor extends HTMLElement {
     const hadFocus = document.activeElement === field;
     const isSql = this.getAttribute("language") === "sql";
     const label = this.getAttribute("label") ?? field.ariaLabel;
-    /** The page handles these keys on the textarea. */
+    /** The playground handles these keys on the textarea. The console hears the real ones, around the editor. */
     const forwarded = ["Mod-s", "Mod-Enter", "Escape"].map((key) => ({
       key,
-      stopPropagation: true,
-      run: () => (field.dispatchEvent(new KeyboardEvent("keydown", { key: key.replace("Mod-", ""), ctrlKey: key !== "Escape", bubbles: true })), true),
+      stopPropagation: !isSql,
+      run: () => {
+        if (!isSql) field.dispatchEvent(new KeyboardEvent("keydown", { key: key.replace("Mod-", ""), ctrlKey: key !== "Escape", bubbles: true }));
+        return true;
+      },
     }));
     const copyBack = (/** @type {{ docChanged: boolean, state: { doc: object } }} */ update) => {
       if (!update.docChanged) return;

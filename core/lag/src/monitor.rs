@@ -20,6 +20,8 @@ use crate::{INTERVAL_MS, Report, Rules, Tracker};
 
 /// A broker that takes longer counts as unreachable for the rest of the round.
 const REQUEST_TIMEOUT_MS: i64 = 10_000;
+/// The least time between the beginnings of two rounds, however often a fresh one is asked for.
+const PAUSE_MS_MIN: i64 = 500;
 
 /// A client that watches the lag of all groups. It joins no group, commits nothing and creates no
 /// topic.
@@ -32,6 +34,7 @@ pub struct Monitor {
     session: Session,
     tracker: Tracker,
     step: Step,
+    began_at: Instant,
     next_round: Instant,
     has_reported: bool,
     /// The requests of this step, each with its broker.
@@ -92,6 +95,7 @@ impl Monitor {
             session,
             tracker: Tracker::new(rules),
             step: Step::Rest,
+            began_at: Instant(0),
             next_round: Instant(0),
             has_reported: false,
             asked: BTreeMap::new(),
@@ -124,6 +128,16 @@ impl Monitor {
                 Step::Records => return Some(self.report(now.wall)),
             };
         }
+    }
+
+    /// Has the next round begin soon. Returns false during a round, which may have missed a change.
+    pub fn hasten(&mut self, now: Instant) -> bool {
+        let is_resting = matches!(self.step, Step::Rest);
+        if is_resting {
+            let earliest = now.max(self.began_at.plus_ms(PAUSE_MS_MIN));
+            self.next_round = self.next_round.min(earliest);
+        }
+        is_resting
     }
 
     /// Returns the time at which [`Monitor::tick`] next has work.
@@ -195,6 +209,7 @@ impl Monitor {
     /// Starts a polling round and schedules the next. Returns the first step, which waits for fresh
     /// metadata.
     fn begin_round(&mut self, now: Instant) -> Step {
+        self.began_at = now;
         // Rounds keep their pace, unless one has taken too long.
         let paced = self.next_round.plus_ms(INTERVAL_MS);
         self.next_round = if self.has_reported && paced > now {

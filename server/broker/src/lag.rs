@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 pub use self::links::Connection;
-use self::links::MonitorLinks;
+use self::links::{MonitorLinks, Refresher};
 pub(crate) use self::links::{OwnNode, address};
 pub use self::settings::Settings;
 pub(crate) use self::settings::{Endpoint, RULE_KEYS, WEBHOOK_KEYS};
@@ -35,6 +35,7 @@ pub(crate) struct Lag {
     /// The state for the monitor's thread, until that starts.
     unstarted: Mutex<Option<MonitorSetup>>,
     seen: watch::Receiver<ClusterView>,
+    refresher: Option<Refresher>,
     is_stopped: Arc<AtomicBool>,
 }
 
@@ -73,6 +74,7 @@ impl Lag {
             brokers: SmallMap::new(),
             started: None,
         });
+        let refresher = connection.as_ref().ok().map(Connection::refresher);
         let has_webhook = settings.webhook.is_some();
         let unstarted = Mutex::new(connection.ok().map(|connection| MonitorSetup {
             settings,
@@ -83,6 +85,7 @@ impl Lag {
             node,
             unstarted,
             seen,
+            refresher,
             is_stopped: Arc::default(),
         });
         if has_webhook {
@@ -102,6 +105,14 @@ impl Lag {
     pub(crate) async fn report(&self) -> Result<Arc<Report>, String> {
         self.wait_for(|seen| seen.report.is_ok()).await;
         self.last_report()
+    }
+
+    /// Waits briefly for a report that knows of all changes before this call.
+    pub(crate) async fn refresh(&self) {
+        self.start();
+        if let Some(refresher) = &self.refresher {
+            _ = tokio::time::timeout(FIRST_REPORT_WAIT, refresher.refresh()).await;
+        }
     }
 
     /// Returns the latest consumer lag report without waiting, or the reason why there is none.
@@ -211,8 +222,10 @@ pub fn watch<T>(
     let addresses = connection.addresses();
     let mut monitor = Monitor::new(connection.bootstrap.clone(), rules);
     let mut links = MonitorLinks::new(connection);
+    let mut served = Vec::new();
     loop {
         let report = monitor.tick(now(started));
+        let has_reported = report.is_some();
         let trouble = monitor.trouble().map(|failure| {
             let cause = links
                 .connection_error()
@@ -221,6 +234,14 @@ pub fn watch<T>(
         });
         if let Some(result) = look(&mut monitor, report, trouble) {
             return result;
+        }
+
+        if has_reported {
+            served.clear();
+        }
+        links.waiting.retain(|caller| !caller.is_closed());
+        if !links.waiting.is_empty() && monitor.hasten(now(started).monotonic) {
+            served.append(&mut links.waiting);
         }
 
         monitor

@@ -34,6 +34,29 @@ export const gate = {
     await until("the removal", async () => !(await cluster.tool("kafka-acls --list")).includes("User:kim"));
     await visitor.row("User:lee", "Deny", "pay").waitFor();
   },
+
+  "a user is one row, and a new password or a deletion reaches all her mechanisms": async (visitor, cluster) => {
+    const user = "kafka-configs --entity-type users --entity-name choi";
+    for (const bits of [256, 512]) await cluster.tool(`${user} --alter --add-config SCRAM-SHA-${bits}=[password=old]`);
+    await visitor.open("access", { tab: "users" });
+    const row = visitor.row("choi", "SCRAM-SHA-256", "SCRAM-SHA-512");
+    await visitor.click(row.getByRole("button", { name: "Password" }));
+    await visitor.field("Password").fill("new");
+    await visitor.confirm("Save", 2);
+
+    await visitor.click("Add a user");
+    await visitor.field("Password").fill("other");
+    for (const [name, refusal] of [["choi", "This user exists already"], ["User:choi", "Write only the name"]]) {
+      await visitor.field("Name").fill(name);
+      await visitor.sees(refusal);
+      assert.ok(await visitor.control("Save").isDisabled());
+    }
+    await visitor.confirm("Cancel", 0);
+    await visitor.click(row.getByRole("button", { name: "Delete" }));
+    await visitor.field(/^To confirm/).fill("choi");
+    await visitor.confirm("Delete", 2);
+    await until("the deletion", async () => !(await cluster.tool("kafka-configs --describe --entity-type users")).includes("choi"));
+  },
 };
 
 /** @type {Tests} */
@@ -57,6 +80,7 @@ export const deep = {
     assert.ok(!(await visitor.command()).includes("비밀"));
     await visitor.page.keyboard.press("Enter");
     await visitor.row("park", "SCRAM-SHA-512", "4,096").waitFor();
+    await visitor.sent(1);
     const admin = cluster.kafkajs({ mechanism: "scram-sha-512", ...user }).admin();
     await admin.connect();
     await admin.disconnect();

@@ -42,6 +42,7 @@ export const gate = {
     await visitor.click("Save");
     await visitor.row("Task 0", "RUNNING").waitFor();
     await holds(cluster, "notes.txt", "plain words");
+    await visitor.sent(1);
   },
 
   "a new connector within three clicks": async (visitor, cluster) => {
@@ -59,7 +60,28 @@ export const gate = {
     await visitor.click("Create");
     await visitor.row("Task 0", "RUNNING").waitFor();
     await holds(cluster, "copy.txt", "plain words");
+    await visitor.sent(1);
     assert.equal(visitor.clicks, 3);
+  },
+
+  "a form gives an empty value, and does not bring a deleted connector back": async (visitor, cluster) => {
+    const config = { "connector.class": "FileStreamSink", topics: "notes", file: join(cluster.place, "brief.txt"), "value.converter": STRINGS, note: "text" };
+    await cluster.rest("connect", "PUT /connectors/brief/config", config);
+    await visitor.open("connector-form", { name: "brief" });
+    await visitor.page.getByText("Add other keys, or paste a file").click();
+    await visitor.field("Properties or JSON").fill("note=");
+    await visitor.click("Add to the form");
+    await visitor.click("Save");
+    await visitor.row("Task 0").waitFor();
+    await visitor.sent(1);
+    assert.equal((await cluster.rest("connect", "GET /connectors/brief/config")).note, "");
+
+    await visitor.click("Edit");
+    await visitor.field("topics").waitFor();
+    await cluster.rest("connect", "DELETE /connectors/brief");
+    await visitor.click("Save");
+    await visitor.sees("This connector has been deleted meanwhile.");
+    assert.ok(!(await cluster.rest("connect", "GET /connectors")).includes("brief"));
   },
 };
 
@@ -87,6 +109,7 @@ export const deep = {
     await visitor.press("Delete");
     await visitor.page.keyboard.type("archive\n");
     await visitor.page.waitForURL(/connect$/);
+    await visitor.sent(1);
     assert.ok(!(await cluster.rest("connect", "GET /connectors")).includes("archive"));
   },
 

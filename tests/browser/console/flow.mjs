@@ -35,6 +35,7 @@ export const first = {
     await visitor.open();
     await visitor.sees(cluster.parts.registry);
     await visitor.click("Start the demo");
+    await visitor.sent(1);
     await visitor.page.locator("svg.minor .edge.moving").nth(4).waitFor({ state: "attached" });
     // A part that answers late is drawn as its groups and producers until the next picture.
     const nouns = () => visitor.page.locator("svg.minor .noun").allTextContents();
@@ -58,8 +59,18 @@ export const first = {
       await sql(`DESCRIBE ottla_demo_sales; DROP STREAM mine ${rest.startsWith("AS") ? "DELETE TOPIC" : ""};`);
     }
     await cluster.rest("connect", "DELETE /connectors/ottla-demo-shop");
+    await visitor.page.reload();
     await visitor.click("Remove the demo");
-    await visitor.confirm("Remove");
+    const { promise: isLetGo, resolve: letGo } = Promise.withResolvers();
+    await visitor.page.route("**/api/demo", (/** @type {any} */ route) => isLetGo.then(() => route.continue()));
+    await visitor.click("Remove");
+    await visitor.sees("Working…");
+    assert.ok(await visitor.control("Cancel").isDisabled());
+    for (const key of ["Escape", "Escape"]) await visitor.page.keyboard.press(key);
+    await visitor.page.locator("dialog[open]").waitFor();
+    letGo(null);
+    await visitor.closed();
+    await visitor.sees("The demo is removed.");
     await until("the demo's end", async () => !(await leftOfDemo(cluster)));
 
     await demo(cluster);
@@ -93,7 +104,8 @@ export const gate = {
     await visitor.page.locator("dialog", { hasText: "ushers" }).waitFor();
     await visitor.field(/^To confirm/).fill("tickets");
     const shown = await visitor.command();
-    await visitor.confirm("Empty");
+    // Each leader gets one request.
+    await visitor.confirm("Empty", Math.min(2, cluster.nodes.length));
     assert.match(await cluster.tool("kafka-get-offsets --topic tickets --time earliest"), /:1$/m);
     await cluster.shell(shown);
   },

@@ -74,6 +74,8 @@ export const gate = {
     await visitor.confirm("Reset");
     assert.deepEqual(await offsets(cluster, "replay"), [950, 950, 950]);
     assert.equal(visitor.clicks, 3);
+    const { groups } = await (await visitor.page.request.get(`${cluster.url}console/api/groups`)).json();
+    assert.match(JSON.stringify(groups.find((/** @type {object} */ group) => Object.values(group).includes("replay"))), /\b150\b/, "the report is fresh");
   },
 
   "a user without a right sees the missing ACL": async (visitor, cluster) => {
@@ -88,6 +90,7 @@ export const gate = {
     await guest.sees("Preview: 2,850 to read again");
     await guest.click("Reset");
     await guest.sees("User:guest lacks the ACL Read on the group archive.");
+    await guest.sent(1);
     await guest.leave();
   },
 };
@@ -125,9 +128,11 @@ export const deep = {
     assert.match(await visitor.command(), /^kafka-share-groups.sh/);
     await visitor.press("Reset");
     await visitor.row("orders P0", "150").waitFor();
+    await visitor.sent(1);
     await visitor.press("Delete");
     await visitor.page.keyboard.type("workers\n");
     await visitor.page.waitForURL(/groups$/);
+    await visitor.sent(1);
     assert.doesNotMatch(await cluster.tool("kafka-share-groups --list"), /workers/);
   },
 

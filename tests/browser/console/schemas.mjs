@@ -47,6 +47,7 @@ export const deep = {
     await keyboard.type('"long"');
     await visitor.press("Register");
     await visitor.page.waitForURL(/subject\?/);
+    await visitor.sent(1);
     await visitor.sees("BACKWARD");
     await visitor.press("Compatibility");
     await keyboard.type("NONE");
@@ -56,6 +57,7 @@ export const deep = {
     await visitor.press("Delete");
     await keyboard.type("주문/키\n");
     await visitor.page.waitForURL(/schemas$/);
+    await visitor.sent(1);
     assert.ok(!(await cluster.rest("registry", "GET /subjects")).includes("주문/키"));
   },
 };

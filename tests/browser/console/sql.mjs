@@ -39,6 +39,19 @@ export const gate = {
     const lines = (await readFile(await download.path(), "utf8")).split("\r\n");
     assert.deepEqual([lines[1], lines[3], lines[4]], [`9223372036854775807,"'=1+1"`, "3,", '4,""']);
   },
+
+  "Ctrl Enter runs a statement once, and another language keeps its result": async (visitor, cluster) => {
+    await cluster.rest("sql", "POST /ksql", { ksql: "CREATE STREAM tips (id INT) WITH (KAFKA_TOPIC='tips', VALUE_FORMAT='JSON', PARTITIONS=1);" });
+    await visitor.open("sql");
+    await visitor.page.locator(".cm-content").fill("INSERT INTO tips VALUES (1); SELECT * FROM tips;");
+    await visitor.page.keyboard.press("Control+Enter");
+    await visitor.sees(/^1 row/);
+    await visitor.sent(1);
+    await visitor.click("한국어");
+    await visitor.control("실행").waitFor();
+    assert.deepEqual(await visitor.page.locator(".results td").allTextContents(), ["1"]);
+    assert.match(await visitor.page.locator(".cm-content").innerText(), /^INSERT INTO tips/);
+  },
 };
 
 /** @type {Tests} */
@@ -75,6 +88,7 @@ export const deep = {
     await visitor.press("Terminate");
     await visitor.page.keyboard.type(`${id}\n`);
     await visitor.sees("No query is running.");
+    await visitor.sent(1);
   },
 };
 

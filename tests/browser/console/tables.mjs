@@ -29,6 +29,14 @@ export const gate = {
     await visitor.sees(/ATTACH .*visits_eu/s);
     await visitor.row("고객", "이름").waitFor();
 
+    for (const [typed, stored] of [["86400000", "86400000"], ["", "-1"]]) {
+      await visitor.click("Settings");
+      await visitor.field("retention.ms").fill(typed);
+      await visitor.confirm("Save");
+      assert.equal(String((await cluster.rest("lake", "GET /tables/visits.eu")).settings["retention.ms"]), stored);
+      await visitor.page.reload();
+    }
+
     await visitor.click("Remove");
     await visitor.field("Also delete the table and its files").check();
     await visitor.field(/^To confirm/).fill("visits.eu");

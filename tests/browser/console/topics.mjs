@@ -137,7 +137,7 @@ async function exported(visitor, format, which = "shown") {
   await visitor.field("Which records").selectOption(which);
   await visitor.field("File format").selectOption(format);
   const [download] = await Promise.all([visitor.page.waitForEvent("download"), visitor.click("Save")]);
-  await visitor.confirm("Close");
+  await visitor.confirm("Close", 0);
   return readFile(await download.path(), "utf8");
 }
 
@@ -221,6 +221,7 @@ export const gate = {
     assert.match(await visitor.command(), /^kafka-topics.sh .* --create --topic made.here --partitions 2/);
     await visitor.page.keyboard.press("Enter");
     await visitor.sees("There are no records here.");
+    await visitor.sent(1);
 
     await visitor.field("From").selectOption("live");
     await visitor.sees("Waiting for new records.");
@@ -234,6 +235,7 @@ export const gate = {
     await visitor.runShown(cluster);
     await visitor.press("Send");
     await visitor.sees("2 records");
+    await visitor.sent(1);
     const [mine, shown] = jsonLines(await exported(visitor, "jsonl")).map(({ partition, key, value, headers }) => ({ partition, key, value, headers }));
     assert.deepEqual(mine, { partition: shown.partition, key: "열쇠", value: "", headers: [{ key: "why", value: null }] });
     assert.deepEqual(shown, mine);
@@ -244,9 +246,11 @@ export const gate = {
     await visitor.field("Value").fill("nonsense");
     await visitor.press("Save");
     await visitor.sees("INVALID_CONFIG");
+    await visitor.sent(1);
     await visitor.field("Value").fill("compact,delete");
     await visitor.press("Save");
     await visitor.row("compact,delete", "This topic").waitFor();
+    await visitor.sent(1);
     await visitor.press("Add partitions");
     await visitor.confirm("Add");
     await until("a third partition", async () => /PartitionCount: 3/.test(await cluster.tool("kafka-topics --describe --topic made.here")));
@@ -256,6 +260,7 @@ export const gate = {
     await visitor.page.keyboard.type("made.here\n");
     await visitor.row("clicks").waitFor();
     await visitor.row("made.here").waitFor({ state: "detached" });
+    await visitor.sent(1);
     await until("the deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("made.here"));
   },
 
@@ -270,6 +275,7 @@ export const gate = {
     await visitor.keepBusy();
     await visitor.page.keyboard.type("\ntyped.ahead\n");
     await until("its deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("typed.ahead"));
+    await visitor.sent(2);
   },
 
   async "chosen records are sent again byte for byte"(visitor, cluster) {
@@ -295,6 +301,7 @@ export const gate = {
     await guest.click("Produce");
     await guest.click("Send");
     await guest.sees("User:guest lacks the ACL Write on the topic clicks.");
+    await guest.sent(1);
     assert.deepEqual(await guest.page.evaluate("Object.keys({ ...localStorage, ...sessionStorage }).sort()"), ["ottla.lang", "ottla.theme"]);
     await guest.leave();
     await cluster.tool("kafka-acls --remove --force --topic clicks");
@@ -314,6 +321,36 @@ export const gate = {
     await until("the cleaner", async () => (await paged("")).length === ACCOUNTS + 3);
     assert.equal((await paged("oldest")).length, ACCOUNTS + 3);
     assert.equal(await cluster.tool("kafka-groups --list"), groups);
+  },
+
+  async "a search takes a value as people type it, and says that more may match"(visitor) {
+    for (const q of ["ms = '7'", "ms = 7;", "ms = “7”"]) {
+      await visitor.open("topic", { name: "clicks", in: "field", q });
+      assert.deepEqual((await records(visitor)).map(([, key]) => key), ["user-7"], q);
+    }
+    await visitor.click("Select all");
+    await visitor.field("Search for").fill("ms < 477");
+    await visitor.click("Search");
+    await visitor.sees("100 records on this page · more may match on the next");
+    assert.equal(await visitor.control(/^Resend/).count(), 0, "the selection is of the last search");
+    await visitor.click("Export");
+    assert.equal(await visitor.field("Which records").inputValue(), "all");
+    await visitor.confirm("Close", 0);
+    assert.equal(jsonLines(await exported(visitor, "jsonl", "all")).length, 477);
+
+    await visitor.click("Select all");
+    await visitor.click("Resend 100 chosen");
+    assert.equal(await visitor.field("To the topic").inputValue(), "");
+  },
+
+  async "a service that is down is a problem, and leaves its records unsearched"(visitor, cluster) {
+    await cluster.without("registry", async () => {
+      await visitor.open();
+      await visitor.sees("The schema registry is not running");
+      await visitor.open("topic", { name: "typed", in: "field", q: "to.name = 서울" });
+      await visitor.sees(/4 records could not be decoded, and may match too/);
+      assert.equal(await visitor.page.getByText("No record matches").count(), 0);
+    });
   },
 };
 
@@ -384,6 +421,11 @@ export const deep = {
     await visitor.click(/^No leader for/);
     await visitor.click("fragile");
     await visitor.sees("No leader answers for partition 0");
+    await visitor.open("topic", { name: "sturdy" });
+    await visitor.click("Produce");
+    await visitor.field("Value").fill("with two of three");
+    await visitor.confirm("Send");
+    await visitor.row("with two of three").waitFor();
   },
 };
 

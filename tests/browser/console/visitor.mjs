@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { until } from "../cluster.mjs";
 import { HANGS, LAPTOP, PHONE, ROOT, launch, reach, resolved } from "../page.mjs";
 
 /** Playwright is installed outside of the sources, and so are its types. @typedef {any} Page */
@@ -15,6 +16,11 @@ import { HANGS, LAPTOP, PHONE, ROOT, launch, reach, resolved } from "../page.mjs
 const SHOTS = process.env.OTTLA_TEST_SHOTS ?? join(ROOT, ".tools/screenshots");
 /** A failed call is logged by the browser itself; the tests look at what the page makes of it. */
 const LOGGED_BY_BROWSER = /^Failed to load resource|^WebSocket connection/;
+/** The API keys of Kafka's requests that change something. */
+const CHANGING_KEYS = [0, 8, 19, 20, 21, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 91, 92];
+/** Calls that only ask, although they are no GET. */
+const ASKING_PATH = /\/(validate|query|query-stream)$|\/compatibility\//;
+const ASKING_STATEMENT = /"ksql":"(SHOW|LIST|DESCRIBE|EXPLAIN|SET|SELECT)/i;
 
 /**
  * Runs the tests whose names match OTTLA_TEST_ONLY, each in a page of its own.
@@ -51,6 +57,8 @@ export class Visitor {
   complaints = [];
   /** Since the last `open`. */
   clicks = 0;
+  /** The changing requests since the last `sent`. @type {string[]} */
+  changes = [];
 
   /**
    * @param {Page} page
@@ -61,14 +69,19 @@ export class Visitor {
     this.page = page;
     this.url = url;
     this.settings = { lang: "en", theme: "light", ...settings };
-    page.setDefaultTimeout(Number(process.env.OTTLA_TEST_PATIENCE_MS ?? HANGS));
+    page.setDefaultTimeout(HANGS);
     page.on("pageerror", (/** @type {Error} */ error) => this.complaints.push(String(error)));
     page.on("console", (/** @type {any} */ message) => {
       if (message.type() === "error" && !LOGGED_BY_BROWSER.test(message.text())) this.complaints.push(message.text());
     });
     page.on("request", (/** @type {any} */ request) => {
       if (![url, "data:", "blob:"].some((own) => request.url().startsWith(own))) this.complaints.push(`leaves the host: ${request.url()}`);
+      const asks = request.method() === "GET" || ASKING_PATH.test(request.url()) || ASKING_STATEMENT.test(request.postData() ?? "");
+      if (!asks) this.changes.push(`${request.method()} ${request.url()}`);
     });
+    page.on("websocket", (/** @type {any} */ socket) => socket.on("framesent", (/** @type {{payload: Buffer}} */ { payload }) => {
+      if (CHANGING_KEYS.includes(payload.readInt16BE(0))) this.changes.push(`API key ${payload.readInt16BE(0)}`);
+    }));
   }
 
   /**
@@ -89,9 +102,20 @@ export class Visitor {
     return Visitor.enter(this.page.context().browser(), this.url, { ...this.settings, ...settings });
   }
 
+  /** Fails if the page has sent a change that the test has not counted. */
   async leave() {
     await this.page.context().close();
-    assert.deepEqual(this.complaints, []);
+    assert.deepEqual([...this.complaints, ...this.changes], []);
+  }
+
+  /**
+   * Asserts how many changing requests the last action has sent.
+   * @param {number} count
+   */
+  async sent(count) {
+    await until(`${count} changing requests`, async () => this.changes.length >= count);
+    const changes = this.changes.splice(0);
+    assert.equal(changes.length, count, changes.join());
   }
 
   /**
@@ -133,14 +157,16 @@ export class Visitor {
   /**
    * Clicks a dialog's button, and waits for the change to succeed.
    * @param {string} name
+   * @param {number} [requests] the changing requests that it takes
    */
-  async confirm(name) {
+  async confirm(name, requests) {
     await this.click(name);
-    await this.closed();
+    await this.closed(requests);
   }
 
-  closed() {
-    return this.page.locator("dialog").waitFor({ state: "detached" });
+  async closed(requests = 1) {
+    await this.page.locator("dialog").waitFor({ state: "detached" });
+    await this.sent(requests);
   }
 
   /**

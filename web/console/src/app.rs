@@ -6,6 +6,8 @@ use crate::browser::{address, document, input};
 use crate::model::server::Server;
 use crate::model::words::set_korean;
 use crate::prelude::*;
+use crate::ui::hooks::{Language, reload_all};
+use crate::ui::notice::Notice;
 use crate::views::{PAGES, sections};
 
 /// Draws the console into the element `#console`.
@@ -39,8 +41,8 @@ fn App() -> Html {
 
     let route = Route::current();
     let open = PAGES.iter().find(|page| page.path == route.path);
-    // The key resets a page's state when its `name` parameter or the language changes.
-    let key = format!("{} {} {}", is_korean(), route.path, route.get("name"));
+    // The key resets a page's state when its `name` parameter changes.
+    let key = format!("{} {}", route.path, route.get("name"));
     let body = is_known.show(|_| {
         let view = open.map_or_else(not_found, |page| (page.view)());
         html! { <><ContextProvider<Route> {key} context={route}>{ view }</ContextProvider<Route>></> }
@@ -50,11 +52,16 @@ fn App() -> Html {
         navigation(open.map_or("", |page| page.section)),
         settings(&redraw),
     ];
-    fragment([
-        el("header", "top", header),
-        html! { <main tabindex="-1">{ body }</main> },
-        footer(),
-    ])
+    let language = Language {
+        is_korean: is_korean(),
+    };
+    html! {
+        <ContextProvider<Language> context={language}>
+            { el("header", "top", header) }
+            <main tabindex="-1"><Notice/>{ body }</main>
+            { footer() }
+        </ContextProvider<Language>>
+    }
 }
 
 fn not_found() -> Html {
@@ -96,6 +103,10 @@ fn settings(redraw: &UseForceUpdateHandle) -> Html {
         Callback::from(move |_| {
             address::save_setting(attribute, value);
             redraw.force_update();
+            // Loaded data has sentences too.
+            if attribute == "lang" {
+                reload_all();
+            }
         })
     };
     let language = |tag: &'static str, label: &'static str| {

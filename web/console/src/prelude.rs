@@ -16,7 +16,7 @@ pub(crate) use crate::model::server::{Part, server};
 pub(crate) use crate::model::words::{is_korean, t};
 pub(crate) use crate::ui::change::{Change, Dialog, action};
 pub(crate) use crate::ui::field::{Field, checkbox};
-pub(crate) use crate::ui::hooks::{Load, use_load, use_route, use_task};
+pub(crate) use crate::ui::hooks::{Load, use_language, use_load, use_route, use_task};
 pub(crate) use crate::ui::layout::*;
 pub(crate) use crate::ui::plot::{Series, plot};
 pub(crate) use crate::ui::table::Table;

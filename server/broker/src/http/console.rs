@@ -113,11 +113,16 @@ async fn server_info(
     ))
 }
 
-/// Responds with the lag overview of the consumer groups that the user may see.
+/// Responds with the lag overview of the consumer groups that the user may see. With `?fresh` the
+/// cluster is looked at first.
 async fn groups(
     State(console): State<Arc<ConsoleState>>,
     rights: Rights,
+    RawQuery(query): RawQuery,
 ) -> Result<Response<Body>, Error> {
+    if query.as_deref() == Some("fresh") {
+        console.lag.refresh().await;
+    }
     Ok(json(
         StatusCode::OK,
         &console.report(&rights, None).await?.overview(),

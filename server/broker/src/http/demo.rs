@@ -9,7 +9,9 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
+use ottla_process::tasks::spawn;
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::console::{ConsoleState, Error, json};
 use super::parts;
@@ -60,26 +62,35 @@ pub(super) async fn respond(
         rights,
         headers,
     };
-    let found = demo.find().await?;
-    let message = match method {
-        Method::DELETE if found.any_exists() => {
-            demo.remove(&found).await?;
-            let left = demo
-                .conflicting_resource(&DemoResources::default())
-                .await?
-                .map(|name| format!(" It has left {name}, which may be yours."));
-            format!("The demo is removed.{}", left.unwrap_or_default())
-        }
-        Method::DELETE => "There is no demo to remove.".into(),
-        _ => demo
-            .start(&found)
-            .await
-            .map(|()| "The demo is running.".into())?,
-    };
+    // A page that is closed drops its request, which must not leave the demo half made or removed.
+    let (sender, outcome) = oneshot::channel();
+    spawn(async move { _ = sender.send(demo.change(method).await) });
+    let ended = |_| conflict("the node is stopping".into());
+    let message = outcome.await.map_err(ended)??;
     Ok(json(StatusCode::OK, &json!({ "message": message })))
 }
 
 impl Demo {
+    /// Removes or starts the demo, as `method` asks, and returns a sentence about the outcome.
+    async fn change(&self, method: Method) -> Result<String, Error> {
+        let found = self.find().await?;
+        match method {
+            Method::DELETE if found.any_exists() => {
+                self.remove(&found).await?;
+                let left = self
+                    .conflicting_resource(&DemoResources::default())
+                    .await?
+                    .map(|name| format!(" It has left {name}, which may be yours."));
+                Ok(format!("The demo is removed.{}", left.unwrap_or_default()))
+            }
+            Method::DELETE => Ok("There is no demo to remove.".into()),
+            _ => {
+                self.start(&found).await?;
+                Ok("The demo is running.".into())
+            }
+        }
+    }
+
     /// Creates the console's demo pipeline of connectors, SQL queries and a lake table. If an
     /// earlier attempt has failed part-way, creates what is still missing.
     async fn start(&self, found: &DemoResources) -> Result<(), Error> {

@@ -12,6 +12,7 @@ use ottla_link::link::Dialer;
 use ottla_link::links::Links;
 use ottla_node::machine::Frame;
 use ottla_node::security::User;
+use tokio::sync::oneshot;
 
 use crate::driver::outbox::{self, Outbox};
 use crate::driver::service::{Peer, Proof, Service, Session};
@@ -28,7 +29,12 @@ pub struct Connection {
     /// certificates change while it runs.
     dialer: Box<dyn Fn() -> Dialer + Send>,
     own: Option<OwnNode>,
+    events: (Sender<Event>, Receiver<Event>),
 }
+
+/// A handle by which another thread asks the monitor for a fresh report.
+#[derive(Debug)]
+pub(super) struct Refresher(Sender<Event>);
 
 /// The lag monitor's handle for sending requests to its own broker without a socket. They count as
 /// arriving on the inter-broker listener, from a user with all permissions.
@@ -43,7 +49,8 @@ pub(crate) struct OwnNode {
 /// The lag monitor's connections to brokers: sockets, or in-process sessions to its own node.
 pub(super) struct MonitorLinks {
     connection: Connection,
-    events: (Sender<Event>, Receiver<Event>),
+    /// The callers that wait for a round to begin. Each goes on when its sender is dropped.
+    pub waiting: Vec<oneshot::Sender<()>>,
     sockets: Links<Event>,
     refusal: Option<String>,
     /// The open links. One to the monitor's own node has a session instead of a socket.
@@ -56,6 +63,7 @@ enum Event {
     Link(LinkEvent),
     /// A response from the monitor's own node. Its file slices are read on the monitor's thread.
     Frame(LinkId, Frame<Slice>),
+    Refresh(oneshot::Sender<()>),
 }
 
 /// An outbox that passes the local node's responses to the monitor through a channel.
@@ -70,6 +78,7 @@ impl Connection {
             bootstrap,
             dialer: Box::new(move || dialer.clone()),
             own: None,
+            events: mpsc::channel(),
         }
     }
 
@@ -85,7 +94,12 @@ impl Connection {
             bootstrap: vec![address],
             dialer: Box::new(dialer),
             own,
+            events: mpsc::channel(),
         }
+    }
+
+    pub(super) fn refresher(&self) -> Refresher {
+        Refresher(self.events.0.clone())
     }
 
     /// Returns the bootstrap addresses, formatted as in `bootstrap.servers`.
@@ -111,11 +125,10 @@ impl MonitorLinks {
     /// Creates the lag monitor's set of broker connections, with none open yet. `connection` says
     /// how to reach the cluster.
     pub(super) fn new(connection: Connection) -> Self {
-        let events = mpsc::channel();
-        let sockets = Links::secured(events.0.clone(), (connection.dialer)());
+        let sockets = Links::secured(connection.events.0.clone(), (connection.dialer)());
         Self {
             connection,
-            events,
+            waiting: Vec::new(),
             sockets,
             refusal: None,
             open: BTreeMap::new(),
@@ -138,10 +151,14 @@ impl MonitorLinks {
                     None
                 };
                 if let Some(own) = own {
-                    _ = self.events.0.send(LinkEvent::Opened(*link).into());
+                    _ = self
+                        .connection
+                        .events
+                        .0
+                        .send(LinkEvent::Opened(*link).into());
                     self.open.insert(
                         *link,
-                        Some(own.connect(ChannelOutbox(*link, self.events.0.clone()))),
+                        Some(own.connect(ChannelOutbox(*link, self.connection.events.0.clone()))),
                     );
                     return;
                 }
@@ -162,11 +179,11 @@ impl MonitorLinks {
     /// Waits up to `wait_max` for an event on the lag monitor's broker connections, and returns all
     /// events that have arrived.
     pub(super) fn events(&mut self, wait_max: Duration) -> Vec<LinkEvent> {
-        let first = self.events.1.recv_timeout(wait_max).ok();
+        let first = self.connection.events.1.recv_timeout(wait_max).ok();
         let mut events: Vec<_> = first
             .into_iter()
-            .chain(self.events.1.try_iter())
-            .map(Event::into_link_event)
+            .chain(self.connection.events.1.try_iter())
+            .filter_map(|event| event.into_link_event(&mut self.waiting))
             .collect();
         if events
             .iter()
@@ -176,7 +193,8 @@ impl MonitorLinks {
         }
 
         if let Some(refusal) = self.sockets.refusal().map(str::to_owned) {
-            self.sockets = Links::secured(self.events.0.clone(), (self.connection.dialer)());
+            self.sockets =
+                Links::secured(self.connection.events.0.clone(), (self.connection.dialer)());
             let dropped = self.open.iter().filter(|(_, session)| session.is_none());
             events.extend(dropped.map(|(link, _)| LinkEvent::Closed(*link, refusal.clone())));
             self.refusal = Some(refusal);
@@ -204,14 +222,28 @@ impl OwnNode {
 impl Event {
     /// Converts this event of the lag monitor's broker connection to the form that the Kafka client
     /// expects. Parts of a response that still point into log files are read into memory.
-    fn into_link_event(self) -> LinkEvent {
+    /// A request for a fresh report joins those that are `waiting`.
+    fn into_link_event(self, waiting: &mut Vec<oneshot::Sender<()>>) -> Option<LinkEvent> {
         match self {
-            Self::Link(event) => event,
-            Self::Frame(link, frame) => outbox::body(frame).map_or_else(
+            Self::Link(event) => Some(event),
+            Self::Frame(link, frame) => Some(outbox::body(frame).map_or_else(
                 |error| LinkEvent::Closed(link, error.to_string()),
                 |body| LinkEvent::Received(link, body),
-            ),
+            )),
+            Self::Refresh(caller) => {
+                waiting.push(caller);
+                None
+            }
         }
+    }
+}
+
+impl Refresher {
+    /// Waits until the monitor has reported on a round that began after this call.
+    pub(super) async fn refresh(&self) {
+        let (caller, reported) = oneshot::channel();
+        _ = self.0.send(Event::Refresh(caller));
+        _ = reported.await;
     }
 }
 

@@ -85,13 +85,10 @@ pub(crate) async fn fetch_api_json(path: &str) -> Outcome<Json> {
     parse(&fetch_api_text(path).await?)
 }
 
-/// Sends a request without a body to the server's own API, and discards the response body.
-pub(crate) async fn send_api_request(method: &str, path: &str) -> Outcome<()> {
-    open(None, method, path, JSON, None)
-        .await?
-        .rest()
-        .await
-        .map(drop)
+/// Sends a request without a body to the server's own API, and returns the message in its response.
+pub(crate) async fn send_api_request(method: &str, path: &str) -> Outcome<Option<String>> {
+    let response = parse(&open(None, method, path, JSON, None).await?.rest().await?)?;
+    Ok(response["message"].as_str().map(str::to_owned))
 }
 
 /// Gets text from the server's own API, retrying on status 503.

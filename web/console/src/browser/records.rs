@@ -40,7 +40,9 @@ pub(crate) struct Search {
     /// The bytes that have been fetched.
     pub bytes: i64,
     /// A sentence for each place where records are missing.
-    pub gaps: Vec<String>,
+    gaps: Vec<String>,
+    /// The reason why the first record that could not be decoded was not.
+    blind_spot: Option<String>,
     pub reading: DecodeOptions,
     query: Query,
     topic: Topic,
@@ -67,6 +69,7 @@ impl Search {
 
         Ok(Self {
             gaps: bounds.missing_record_warnings(),
+            blind_spot: None,
             scan: Scan::new(bounds.ranges, query.order(), limit),
             bytes: 0,
             reading: schemas::decode_options(query.formats),
@@ -108,6 +111,18 @@ impl Search {
             }
         }
         Ok(!by_leader.is_empty())
+    }
+
+    /// Returns a sentence for each reason why records may be missing from the result.
+    pub(crate) fn gaps(&self) -> Vec<String> {
+        let undecoded = self.blind_spot.iter().map(|reason| {
+            let records = format::count_with_noun(self.scan.undecoded(), "레코드", "record");
+            t!(
+                "{records}는 디코딩하지 못해 제대로 검색하지 못했습니다. {reason}",
+                "{records} could not be decoded, and may match too. {reason}"
+            )
+        });
+        self.gaps.iter().cloned().chain(undecoded).collect()
     }
 
     /// Whether a partition's last fetch has failed.
@@ -191,11 +206,16 @@ impl Search {
                 Step::Record(record) if !reader.advance_to(record.offset) => false,
                 Step::Record(record) => {
                     load_schemas(&record, &self.reading).await;
-                    let is_match = self
-                        .query
-                        .filter
-                        .as_ref()
-                        .is_none_or(|filter| filter.matches(&record, &self.reading));
+                    let filter = self.query.filter.as_ref();
+                    let is_match =
+                        filter.is_none_or(|filter| filter.matches(&record, &self.reading));
+                    if !is_match
+                        && let Some(filter) = filter
+                        && let Some(reason) = filter.blind_spot(&record, &self.reading)
+                    {
+                        reader.count_undecoded(record.offset);
+                        self.blind_spot.get_or_insert(reason);
+                    }
                     reader.take(&record, is_match)
                 }
                 Step::Unreadable { offset, reason } => {

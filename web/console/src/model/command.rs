@@ -77,6 +77,11 @@ impl Command {
         Self([self.flag("|").0, next.0].concat())
     }
 
+    /// Has `next` run after this command line has succeeded.
+    pub(crate) fn and(self, next: Self) -> Self {
+        Self([self.flag("&&").0, next.0].concat())
+    }
+
     /// Returns the shell-quoted parts of the command line. An option and its value, such as
     /// `--topic orders`, form one part.
     pub(crate) fn pieces(&self) -> &[String] {

@@ -94,13 +94,8 @@ impl fmt::Display for Problem {
             ),
             Self::Http(status, message) => format!("{message} (HTTP {status})"),
             Self::PartOff(part) => {
-                let name = match part {
-                    Part::Registry => t("스키마 레지스트리가", "The schema registry"),
-                    Part::Connect => t("Connect가", "Connect"),
-                    Part::Sql => t("SQL 서버가", "The SQL server"),
-                    Part::Lake => t("레이크가", "The lake"),
-                };
-                t!("{name} 실행 중이 아닙니다.", "{name} is not running.")
+                let name = part.name();
+                t!("{name}가 실행 중이 아닙니다.", "{name} is not running.")
             }
         })
     }

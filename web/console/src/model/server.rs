@@ -5,6 +5,8 @@ use std::rc::Rc;
 
 use ottla_formats::json::Json;
 
+use super::words::t;
+
 thread_local! {
     static SERVER: RefCell<Rc<Server>> = RefCell::default();
 }
@@ -84,6 +86,16 @@ impl Server {
 }
 
 impl Part {
+    /// Returns the service's name in the user's language.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Registry => t("스키마 레지스트리", "The schema registry"),
+            Self::Connect => "Connect",
+            Self::Sql => t("SQL 서버", "The SQL server"),
+            Self::Lake => t("레이크", "The lake"),
+        }
+    }
+
     /// Returns the path segment below `api/` at which the service is proxied.
     pub(crate) fn path(self) -> &'static str {
         match self {

@@ -56,7 +56,7 @@ impl Config {
         } else {
             let properties = parse_properties(text).map_err(|error| error.to_string())?;
             for property in &properties {
-                config.set(&property.key, &property.value);
+                config.put(&property.key, &property.value);
             }
         }
         Ok(config)
@@ -70,14 +70,25 @@ impl Config {
             .map_or("", |(_, value)| value)
     }
 
-    /// Sets a key's value. An empty value removes the key, so that its default holds.
+    /// Tells whether the key is set, even if its value is empty.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.0.iter().any(|(own, _)| own == key)
+    }
+
+    /// Sets a key's value as a field gives it: an empty one removes the key, so that its default
+    /// holds.
     pub(crate) fn set(&mut self, key: &str, value: &str) {
-        match self.0.iter().position(|(own, _)| own == key) {
-            Some(at) if value.is_empty() => {
-                self.0.remove(at);
-            }
-            Some(at) => value.clone_into(&mut self.0[at].1),
-            None if value.is_empty() => {}
+        if value.is_empty() {
+            self.0.retain(|(own, _)| own != key);
+        } else {
+            self.put(key, value);
+        }
+    }
+
+    /// Sets a key's value, which may be empty.
+    pub(crate) fn put(&mut self, key: &str, value: &str) {
+        match self.0.iter_mut().find(|(own, _)| own == key) {
+            Some((_, own)) => value.clone_into(own),
             None => self.0.push((key.to_owned(), value.to_owned())),
         }
     }

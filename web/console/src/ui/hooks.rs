@@ -25,9 +25,22 @@ thread_local! {
     static LOADERS: RefCell<Vec<Weak<Loader>>> = RefCell::default();
 }
 
+/// The language of the page, as a context.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Language {
+    pub is_korean: bool,
+}
+
+/// Has the calling component drawn again when the language changes, with the state that it has.
+#[hook]
+pub(crate) fn use_language() {
+    use_context::<Language>();
+}
+
 /// Returns the console's current route to the calling component.
 #[hook]
 pub(crate) fn use_route() -> Route {
+    use_language();
     use_context::<Route>().expect("the frame provides the route")
 }
 
@@ -51,6 +64,7 @@ where
     F: Future<Output = Outcome<T>> + 'static,
     L: Fn(D) -> F + 'static,
 {
+    use_language();
     let redraw = use_force_update();
     let loader = use_memo(deps, |deps| {
         let deps = deps.clone();

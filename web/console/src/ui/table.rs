@@ -7,6 +7,7 @@ use web_sys::Element;
 use yew::prelude::*;
 
 use super::field::Field;
+use super::hooks::use_language;
 use super::layout::{el, empty, fragment, muted, trusted_text, when};
 use super::text::text;
 use crate::browser::window;
@@ -343,6 +344,7 @@ struct DrawnProps {
 /// near the viewport.
 #[component]
 fn Drawn(DrawnProps { layout }: &DrawnProps) -> Html {
+    use_language();
     let wanted = use_state(String::new);
     let sorting = use_state(|| None);
     let rows = use_memo(

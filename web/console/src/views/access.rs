@@ -4,8 +4,6 @@ mod acls;
 mod quotas;
 mod users;
 
-use ottla_auth::scram::Scram;
-
 use super::dialogs::use_dialogs;
 use crate::prelude::*;
 
@@ -23,7 +21,7 @@ pub(super) fn Access() -> Html {
         "users" => (
             primary_button(
                 t("사용자 추가", "Add a user"),
-                users::password_dialog_opener(&dialogs, "", Scram::Sha512),
+                users::add_dialog_opener(&dialogs),
             ),
             html! { <users::Users/> },
         ),

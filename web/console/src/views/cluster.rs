@@ -3,6 +3,7 @@
 mod balance;
 mod findings;
 mod quorum;
+mod services;
 
 use std::cell::RefCell;
 
@@ -11,6 +12,7 @@ use ottla_lag::Overview;
 
 use super::lag::{group_route, use_groups};
 use super::measures::{EVERY_MS, use_storage, use_throughput};
+use super::sql;
 use super::welcome::Welcome;
 use crate::model::cluster::{Broker, Cluster, Topic};
 use crate::model::health::{Samples, Storage};
@@ -40,6 +42,10 @@ pub(super) fn ClusterPage() -> Html {
     let lake = use_load((), EVERY_MS, |()| http::get(Part::Lake, "tables"))
         .value()
         .unwrap_or_default();
+    let services = use_load((), EVERY_MS, |()| services::findings()).value();
+    let queries = use_load((), EVERY_MS, |()| sql::execute("SHOW QUERIES;"))
+        .value()
+        .unwrap_or_default();
     let throughput = use_throughput("");
 
     // The welcome stays until the page is left, since a demo that fails has made topics already.
@@ -60,15 +66,18 @@ pub(super) fn ClusterPage() -> Html {
                 .as_deref()
                 .map(|overview| findings::group_findings(overview, &lake))
                 .unwrap_or_default(),
+            services.as_deref().cloned().unwrap_or_default(),
             findings::table_findings(&lake),
+            findings::query_findings(&queries),
             connectors
                 .value()
                 .map(|connectors| findings::connector_findings(&connectors))
                 .unwrap_or_default(),
         ];
 
+        let knows_all = overview.is_some() && services.is_some();
         fragment([
-            findings::view(found.into_iter().flatten().collect(), overview.is_some()),
+            findings::view(found.into_iter().flatten().collect(), knows_all),
             balance
                 .filter(|report| report.moves > 0)
                 .map(balance::view)

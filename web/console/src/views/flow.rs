@@ -79,7 +79,7 @@ pub(super) fn FlowPage() -> Html {
 
     let has_demo = picture
         .value()
-        .is_some_and(|picture| picture.flow.find(Kind::Source, welcome::SOURCE).is_some());
+        .is_some_and(|picture| welcome::has_demo(&picture.flow));
     let back = (!route.get("name").is_empty())
         .then(|| (Route::to("flow"), t("전체 흐름", "The whole flow")));
     page(

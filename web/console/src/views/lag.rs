@@ -55,3 +55,12 @@ pub(crate) fn reason(group: &GroupStatus) -> String {
         .unwrap_or_default()
         + &cause(&group.cause)
 }
+
+/// Makes a change to groups or their topics, and then has the server look at the groups. Its last
+/// report may otherwise be older than the change for up to two of its intervals.
+pub(crate) async fn with_fresh_lag(change: impl Future<Output = Outcome<()>>) -> Outcome<()> {
+    let outcome = change.await;
+    // The views say for themselves if they cannot load the groups.
+    _ = http::fetch_api_json("groups?fresh").await;
+    outcome
+}

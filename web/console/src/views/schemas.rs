@@ -149,6 +149,7 @@ fn Level(
         on_close,
     }: &LevelProps,
 ) -> Html {
+    use_language();
     let level = use_state(|| level.clone());
     let rule = match level.split('_').next() {
         Some("BACKWARD") => t(

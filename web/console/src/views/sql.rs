@@ -43,13 +43,18 @@ pub(super) fn Sql() -> Html {
         let run = Rc::clone(&run);
         let task = task.clone();
         let script = (*script).clone();
-        Callback::from(move |()| task.start(Rc::clone(&run).all(script.clone())))
+        Callback::from(move |()| {
+            if !run.is_changing() {
+                task.start(run.begin(&script));
+            }
+        })
     };
     let stop = {
         let run = Rc::clone(&run);
         Callback::from(move |()| {
-            task.stop();
-            run.end();
+            if run.stop() {
+                task.stop();
+            }
         })
     };
     let body = sources.show(|sources| {
@@ -75,7 +80,7 @@ fn statement_body(statement: &str) -> Json {
 }
 
 /// Posts a statement to the SQL server's `/ksql` endpoint, and returns the JSON response.
-async fn execute(statement: &str) -> Outcome<Json> {
+pub(super) async fn execute(statement: &str) -> Outcome<Json> {
     http::send(Part::Sql, "POST", "ksql", Some(&statement_body(statement))).await
 }
 
@@ -93,7 +98,9 @@ fn editor(
     load_editor();
     let on_keys = start.clone();
     let onkeydown = move |event: KeyboardEvent| {
-        if event.key() == "Enter" && (event.ctrl_key() || event.meta_key()) {
+        // A key that is held, or that ends a syllable of Hangul, comes more than once.
+        let is_press = !event.repeat() && !event.is_composing();
+        if is_press && event.key() == "Enter" && (event.ctrl_key() || event.meta_key()) {
             on_keys.emit(());
         }
     };

@@ -1,16 +1,22 @@
 //! The first steps in a cluster without topics: the demo, the addresses, a client's first lines.
 
 use super::dialogs::{ConfirmDialog, Dialogs};
+use crate::model::flow::{Flow, Kind, Node};
 use crate::prelude::*;
+use crate::ui::change::action_with_message;
+use crate::ui::notice::notify;
 
 /// The demo's source connector.
 pub(super) const SOURCE: &str = "ottla-demo-shop";
+const SINK: &str = "ottla-demo-billing";
+const QUERY_PREFIX: &str = "CTAS_OTTLA_DEMO_SALES_";
 const ORDERS_BY_CITY: &str =
     "SELECT city, COUNT(*) FROM ottla_demo_orders GROUP BY city EMIT CHANGES;";
 
 /// Renders the introduction for a cluster without topics, which offers to start the demo.
 #[component]
 pub(super) fn Welcome() -> Html {
+    use_language();
     // Some(Ok) while the demo starts.
     let state = use_state(|| None::<Outcome<()>>);
     let told = state.setter();
@@ -21,8 +27,9 @@ pub(super) fn Welcome() -> Html {
         // The request must outlive this component, which unmounts when the first topic appears.
         wasm_bindgen_futures::spawn_local(async move {
             match http::send_api_request("POST", "demo").await {
-                Ok(()) if here == Route::current() => Route::to("flow").go(),
-                outcome => told.set(Some(outcome)),
+                Ok(_) if here == Route::current() => Route::to("flow").go(),
+                outcome if here == Route::current() => told.set(Some(outcome.map(drop))),
+                outcome => notify(outcome.transpose()),
             }
         });
     });
@@ -70,6 +77,7 @@ pub(super) fn Welcome() -> Html {
 /// header links to it from every page.
 #[component]
 pub(super) fn AddressesPage() -> Html {
+    use_language();
     page(
         t("주소", "Addresses"),
         None,
@@ -175,10 +183,19 @@ fn own_client() -> Html {
     )
 }
 
+/// Tells whether `flow` has a connector or the query of the demo, and so something to remove.
+pub(super) fn has_demo(flow: &Flow) -> bool {
+    flow.nodes.iter().any(|Node { kind, name, .. }| match kind {
+        Kind::Source | Kind::Sink => [SOURCE, SINK].contains(&&**name),
+        Kind::Query => name.starts_with(QUERY_PREFIX),
+        _ => false,
+    })
+}
+
 /// Renders the button that removes the demo after a confirmation.
 pub(super) fn remove_button(dialogs: &Dialogs) -> Html {
     let title = t("데모 지우기", "Remove the demo");
-    let run = action(|| http::send_api_request("DELETE", "demo"));
+    let run = action_with_message(|| http::send_api_request("DELETE", "demo"));
     let note = t(
         "데모가 만든 커넥터, 쿼리, 테이블, 스키마, 토픽만 지웁니다.",
         "This removes the demo's connectors, query, table, schemas and topics, and nothing else.",

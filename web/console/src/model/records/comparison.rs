@@ -204,7 +204,7 @@ fn quoted(text: &str) -> Option<(String, &str)> {
 }
 
 /// Compares a record's JSON field with a search literal, or returns `None` if they cannot be
-/// ordered. Against a number, a numeric string in the field counts as a number.
+/// ordered. Against a number, a numeric string on either side counts as a number.
 fn compare(field: &Json, literal: &Json) -> Option<Ordering> {
     match (field, literal) {
         (Json::Number(a), Json::Number(b)) => Some(a.to_decimal()?.cmp(&b.to_decimal()?)),
@@ -214,6 +214,10 @@ fn compare(field: &Json, literal: &Json) -> Option<Ordering> {
             literal,
         ),
         (Json::String(a), Json::String(b)) => Some(a.cmp(b)),
+        (Json::Number(_) | Json::Bool(_), Json::String(b)) => compare(
+            field,
+            &Json::parse(b).ok().filter(|b| b.as_str().is_none())?,
+        ),
         _ => (field == literal).then_some(Equal),
     }
 }
@@ -233,7 +237,7 @@ mod tests {
             ),
             (
                 Ok(true),
-                "tags = x; container.id = 7; $['container.id'] = 7; by = 'O''Neil and co'; home town = 서울 north",
+                "total = '12'; total < \"13\"; tags = x; container.id = 7; $['container.id'] = 7; by = 'O''Neil and co'; home town = 서울 north",
             ),
             (
                 Ok(false),

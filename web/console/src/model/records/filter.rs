@@ -43,11 +43,30 @@ impl Filter {
                     t!("정규식을 읽을 수 없습니다: {error}", "The regular expression cannot be read: {error}")
                 })?)
             }
-            "field" => Self::Fields(Comparison::parse_all(text).map_err(|rest| { t!(
+            "field" => Self::Fields(Comparison::parse_all(&as_typed(text)).map_err(|rest| { t!(
 "읽을 수 없습니다: {rest}\n필드, 비교 연산자(= != < <= > >=), 값을 적고 and로 이으세요. 예: status = 'PAID' and items[*].price >= 100",
 "This cannot be read: {rest}\nWrite a field, one of = != < <= > >=, and a value, and join them with and: status = 'PAID' and items[*].price >= 100") })?),
             _ => Self::Anywhere(owned),
         }))
+    }
+
+    /// Returns the reason why a record that does not match might match if it could be decoded.
+    pub(crate) fn blind_spot(&self, record: &Record, reading: &DecodeOptions) -> Option<String> {
+        let is_searched = |side: &Side| match self {
+            Self::Anywhere(_) | Self::Regex(_) => true,
+            Self::KeyIs(_) => *side == Side::Key,
+            Self::InValue(_) => *side == Side::Value,
+            Self::InHeader(_) => false,
+            Self::Fields(all) => all.iter().any(|comparison| comparison.side == *side),
+        };
+        let mut sides = Side::BOTH.into_iter().filter(is_searched);
+        sides.find_map(|side| match (reading.content(record, side), self) {
+            (Content::Bytes(_, Some(reason)), _) => Some(reason),
+            (Content::Bytes(..), Self::Fields(_)) => {
+                Some(t!("JSON이 아닙니다.", "They are not JSON."))
+            }
+            _ => None,
+        })
     }
 
     /// Tells whether the record matches the user's search. `reading` says how to decode its key and
@@ -98,4 +117,14 @@ impl Filter {
                 .all(|comparison| in_side(comparison.side, &|text| comparison.holds(text))),
         }
     }
+}
+
+/// Undoes what a word processor or the habits of SQL add to a comparison: curly quotes in place of
+/// straight ones, and a semicolon at the end.
+fn as_typed(text: &str) -> String {
+    let text = text.trim_end().trim_end_matches(';');
+    if text.contains(['\'', '"']) {
+        return text.to_owned();
+    }
+    text.replace(['‘', '’'], "'").replace(['“', '”'], "\"")
 }

@@ -70,6 +70,10 @@ pub(crate) struct Reader {
     /// The next offset to fetch.
     position: i64,
     window_matches: Rows,
+    /// The offsets of the window's records that could not be decoded.
+    window_undecoded: VecDeque<i64>,
+    /// The number of such records that are not read again.
+    undecoded: usize,
     window_bytes: usize,
     window_timestamp: Option<i64>,
     /// Matches for the page, the next one first.
@@ -216,6 +220,12 @@ impl Scan {
         (self.offsets - self.offsets_left(), self.offsets)
     }
 
+    /// Returns the number of records so far that could not be decoded.
+    pub(crate) fn undecoded(&self) -> usize {
+        let of_reader = |reader: &Reader| reader.undecoded + reader.window_undecoded.len();
+        self.readers.iter().map(of_reader).sum()
+    }
+
     /// Returns the number of offsets that remain to be scanned in all partitions.
     fn offsets_left(&self) -> i64 {
         let left = |reader: &Reader| {
@@ -258,6 +268,8 @@ impl Reader {
             position: unread.start,
             unread,
             window_matches: Rows::default(),
+            window_undecoded: VecDeque::new(),
+            undecoded: 0,
             window_bytes: 0,
             window_timestamp: None,
             found: Rows::default(),
@@ -306,9 +318,19 @@ impl Reader {
             // If a window has too many matches, the next window reads the oldest again.
             while let Some(row) = self.window_matches.pop_excess(self.share) {
                 self.window_start = row.record.offset + 1;
+                let is_before = |offset: &mut i64| *offset < self.window_start;
+                while self.window_undecoded.pop_front_if(is_before).is_some() {}
             }
         }
         self.advance_to(record.offset.saturating_add(1))
+    }
+
+    /// Counts a record that the search could not decode. Call it before [`Reader::take`].
+    pub(crate) fn count_undecoded(&mut self, offset: i64) {
+        match self.order {
+            Order::OldestFirst => self.undecoded += 1,
+            Order::NewestFirst => self.window_undecoded.push_back(offset),
+        }
     }
 
     /// Gives up on the rest of the offset range after `EMPTY_FETCHES_MAX` fetches have returned no
@@ -382,6 +404,7 @@ impl Reader {
             self.found.push_back(row);
         }
 
+        self.undecoded += std::mem::take(&mut self.window_undecoded).len();
         self.frontier = self.window_timestamp.take().or(self.frontier);
         let growth = if std::mem::take(&mut self.window_bytes) < WINDOW_BYTES {
             4

@@ -16,6 +16,7 @@ const TRACE_CHARS_MAX: usize = 200;
 const NAMED_MAX: usize = 5;
 
 /// A problem of the cluster, with its severity and the page that shows more.
+#[derive(Clone)]
 pub(super) struct Finding {
     pub tone: Tone,
     pub sentence: String,
@@ -23,13 +24,12 @@ pub(super) struct Finding {
     pub route: Option<Route>,
 }
 
-/// Renders the cluster's problems, the worst first, or else an all-clear headline. If the state of
-/// consumer groups is unknown (`knows_groups` is false), the all-clear covers only brokers and
-/// partitions.
-pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
+/// Renders the cluster's problems, the worst first, or else an all-clear headline. Unless the page
+/// `knows_all` about groups and services, the all-clear covers only brokers and partitions.
+pub(super) fn view(mut findings: Vec<Finding>, knows_all: bool) -> Html {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
     let Some(worst) = findings.first() else {
-        let sentence = if knows_groups {
+        let sentence = if knows_all {
             t("이상이 없습니다", "Nothing is wrong")
         } else {
             t(
@@ -195,6 +195,25 @@ pub(super) fn table_findings(lake: &Json) -> Vec<Finding> {
     collapse_excess(troubled.collect(), "tables")
 }
 
+/// Reports the persistent queries that have failed, from the response to `SHOW QUERIES`.
+pub(super) fn query_findings(entities: &Json) -> Vec<Finding> {
+    let queries = items(entities)
+        .iter()
+        .flat_map(|entity| items(&entity["queries"]));
+    let failed = queries
+        .filter(|query| query["state"].as_str() == Some("ERROR"))
+        .map(|query| {
+            let id = display_text(&query["id"]);
+            Finding {
+                tone: Tone::Bad,
+                sentence: t!("실패한 쿼리: {id}", "The query {id} has failed"),
+                detail: String::new(),
+                route: Some(Route::to("sql").with("tab", "queries")),
+            }
+        });
+    collapse_excess(failed.collect(), "sql")
+}
+
 /// Lists a problem for each consumer group whose lag status is worse than OK. Skips the groups that
 /// write lake tables, since the lake service reports on those.
 pub(super) fn group_findings(overview: &Overview, lake: &Json) -> Vec<Finding> {
@@ -274,6 +293,7 @@ fn collapse_excess(mut findings: Vec<Finding>, path: &str) -> Vec<Finding> {
         findings.truncate(NAMED_MAX);
         let sentence = match path {
             "tables" => t!("그 밖의 테이블 {more}개", "{more} more tables"),
+            "sql" => t!("그 밖의 쿼리 {more}개", "{more} more queries"),
             "groups" => t!("그 밖의 그룹 {more}개", "{more} more groups"),
             _ => t!("그 밖의 커넥터 {more}개", "{more} more connectors"),
         };

@@ -53,6 +53,8 @@ struct EditorProps {
 #[derive(Clone, Default)]
 struct Draft {
     config: Config,
+    /// The configuration that the form began with.
+    first: Rc<Config>,
     /// As of the last validation.
     settings: Rc<Vec<Setting>>,
     /// Keys that came with the connector, from a file or by name. Their fields stand at the top.
@@ -78,6 +80,7 @@ struct Form {
 /// command.
 #[component]
 fn Editor(EditorProps { first, is_new }: &EditorProps) -> Html {
+    use_language();
     let draft = use_mut_ref(|| {
         let given = first.0.iter().map(|(key, _)| key.clone()).collect();
         let secrets = first
@@ -87,6 +90,7 @@ fn Editor(EditorProps { first, is_new }: &EditorProps) -> Html {
         let stored_secrets = secrets.map(|(key, _)| key.clone()).collect();
         Draft {
             config: Config::clone(first),
+            first: Rc::clone(first),
             given,
             stored_secrets,
             ..Draft::default()
@@ -108,7 +112,14 @@ fn Editor(EditorProps { first, is_new }: &EditorProps) -> Html {
     });
 
     let own = editing.clone();
-    let save = Callback::from(move |()| saving.start(own.clone().save()));
+    let save = Callback::from(move |()| {
+        if !own.draft.borrow().is_saving {
+            own.change(|draft| {
+                (draft.is_tried, draft.is_saving, draft.problem) = (true, true, None);
+            });
+            saving.start(own.clone().save());
+        }
+    });
 
     let draft = editing.draft.borrow().clone();
     let (method, path, body) = editing.request(&draft.config.masked(&draft.settings));
@@ -161,7 +172,7 @@ impl Form {
         let is_fixed = |key: &str| !self.is_new && key == NAME;
         for (key, value) in config.0.iter().filter(|(key, _)| !is_fixed(key)) {
             self.change(|draft| {
-                draft.config.set(key, value);
+                draft.config.put(key, value);
                 if !draft.given.contains(key) {
                     draft.given.push(key.clone());
                 }
@@ -204,11 +215,9 @@ impl Form {
     /// Sends the connector's configuration to Connect, and opens the connector's page. On failure
     /// it shows the error and validates the form again.
     async fn save(self) {
-        self.change(|draft| (draft.is_tried, draft.is_saving, draft.problem) = (true, true, None));
         let config = self.draft.borrow().config.clone();
-        let (method, path, body) = self.request(&config);
-        match http::send(Part::Connect, method, &path, Some(&body)).await {
-            Ok(_) => Route::to("connector")
+        match self.send(&config).await {
+            Ok(()) => Route::to("connector")
                 .with("name", config.get(NAME).trim())
                 .go(),
             Err(problem) => {
@@ -216,6 +225,31 @@ impl Form {
                 self.validate().await;
             }
         }
+    }
+
+    /// Saves `config`, unless that would undo what someone else has done since the form was opened.
+    /// A PUT also creates a connector that was deleted.
+    async fn send(&self, config: &Config) -> Outcome<()> {
+        let (method, path, body) = self.request(config);
+        if !self.is_new {
+            let first = Rc::clone(&self.draft.borrow().first);
+            let refusal = match http::get(Part::Connect, &path).await {
+                Err(Problem::Http(404, _)) => Some(t!(
+                    "이 커넥터는 그 사이에 삭제되었습니다. 저장하지 않았습니다.",
+                    "This connector has been deleted meanwhile. Nothing was saved."
+                )),
+                stored => (Config::from_json(&stored?).json() != first.json()).then(|| {
+                    t!(
+                        "이 커넥터는 그 사이에 바뀌었습니다. 페이지를 새로 고친 뒤 다시 수정하세요.",
+                        "This connector has been changed meanwhile. Reload the page, and edit it again."
+                    )
+                }),
+            };
+            refusal.map_or(Ok(()), |sentence| Err(Problem::Invalid(sentence)))?;
+        }
+        http::send(Part::Connect, method, &path, Some(&body))
+            .await
+            .map(drop)
     }
 
     /// Renders the connector form's fields. Settings that are essential or already configured come
@@ -298,7 +332,11 @@ impl Form {
         let field = Field::new(key, value, on_change)
             .hint(hint(setting))
             .error(shows_errors.then(|| setting.errors.join(" ")))
-            .placeholder(&*setting.default);
+            .placeholder(if draft.config.has(key) {
+                ""
+            } else {
+                &setting.default
+            });
         let field = if setting.is_required {
             field.required()
         } else {
@@ -316,8 +354,34 @@ impl Form {
             _ => field.text(),
         };
 
+        let is_text = ["STRING", "LIST", "PASSWORD", ""].contains(&&*setting.kind);
+        let may_be_empty = draft.config.has(key) || is_text && !setting.default.is_empty();
+        let emptiness = when(value.is_empty() && may_be_empty, || {
+            self.emptiness(draft, key)
+        });
+
         // Validation adds fields, and the one with the focus has to keep it.
-        html! { <div key={key} class="setting">{ control }</div> }
+        html! { <div key={key} class="setting">{ control }{ emptiness }</div> }
+    }
+
+    /// Renders the choice of what a blank field means: the default, or an empty value.
+    fn emptiness(&self, draft: &Draft, key: &str) -> Html {
+        let editing = self.clone();
+        let own = key.to_owned();
+        let on_change = Callback::from(move |is_empty| {
+            editing.change(|draft| {
+                if is_empty {
+                    draft.config.put(&own, "");
+                } else {
+                    draft.config.set(&own, "");
+                }
+            });
+        });
+        let label = t!(
+            "{key}: 기본값 대신 빈 값",
+            "Empty instead of the default: {key}"
+        );
+        checkbox(label, draft.config.has(key), on_change)
     }
 }
 
@@ -370,6 +434,7 @@ struct MoreKeysProps {
 /// converter and client settings.
 #[component]
 fn MoreKeys(props: &MoreKeysProps) -> Html {
+    use_language();
     let pasted = use_state(String::new);
     let error = use_state(|| None);
     let field = Field::for_state(t("Properties 또는 JSON", "Properties or JSON"), &pasted)

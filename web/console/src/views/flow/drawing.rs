@@ -21,6 +21,7 @@ pub(super) struct DrawingProps {
 /// style sheet shows only one of them.
 #[component]
 pub(super) fn Drawing(DrawingProps { picture }: &DrawingProps) -> Html {
+    use_language();
     let places = picture.flow.layout(&picture.shown);
     let sheets = [false, true].map(|is_upright| {
         FlowLayout {

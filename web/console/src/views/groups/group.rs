@@ -8,7 +8,7 @@ use super::requests::{self, GroupId, Member};
 use super::{age, history, lag_plot, reset, status};
 use crate::prelude::*;
 use crate::views::dialogs::{ConfirmDialog, Dialogs, use_dialogs};
-use crate::views::lag::{EVERY_MS, cause, status_badge, tone};
+use crate::views::lag::{EVERY_MS, cause, status_badge, tone, with_fresh_lag};
 
 /// Renders the page of the consumer group named in the URL, with its status, lag, partitions and
 /// members.
@@ -198,7 +198,7 @@ fn Members(props: &MembersProps) -> Html {
 fn delete_dialog_opener(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
     let id = group.id.clone();
     let command = group.tool().flag("--delete");
-    let run = action(move || requests::delete(group.clone()));
+    let run = action(move || with_fresh_lag(requests::delete(group.clone())));
     let note = t(
         "그룹과 그 오프셋이 사라집니다. 토픽의 레코드는 그대로입니다.",
         "The group and its offsets are lost. The records of its topics stay.",
@@ -228,7 +228,7 @@ let indexes = Vec::from_iter(partitions.iter().map(|partition| partition.partiti
         let option = if group.kind == requests::Kind::Streams { "--input-topic" } else { "--topic" };
         let title = t!("{topic}의 오프셋 삭제", "Delete the offsets of {topic}");
 let command = group.tool().flag("--delete-offsets").option(option, &topic);
-        let run = action(move || requests::delete_offsets(group.clone(), topic.clone(), indexes.clone()));
+        let run = action(move || with_fresh_lag(requests::delete_offsets(group.clone(), topic.clone(), indexes.clone())));
         let note = t(
             "그룹이 이 토픽을 어디까지 읽었는지 잊습니다. assign()으로 읽는 컨슈머는 멤버로 보이지 않으니 먼저 멈추세요. 레코드는 그대로입니다.",
             "The group forgets how far it has read this topic. A consumer that uses assign() is not shown as a member, so stop it first. The records stay.",

@@ -6,6 +6,7 @@ use super::requests::{self, GroupId, Kind};
 use crate::model::reset::{Move, Position, Target, partitions, totals};
 use crate::prelude::*;
 use crate::views::dialogs::{ConfirmDialog, Dialogs};
+use crate::views::lag::with_fresh_lag;
 
 /// While the group has members, it is asked this often whether they have left.
 const MEMBERS_EVERY_MS: u32 = 2_000;
@@ -144,7 +145,12 @@ fn Reset(
         || group.tool().flag("--reset-offsets"),
         |wanted| wanted.command(),
     );
-    let run = action(move || requests::apply_offset_reset(group.clone(), Rc::clone(&moves)));
+    let run = action(move || {
+        with_fresh_lag(requests::apply_offset_reset(
+            group.clone(),
+            Rc::clone(&moves),
+        ))
+    });
     let title = t!("오프셋 재설정: {id}", "Reset the offsets of {id}");
     ConfirmDialog::new(title, t("재설정", "Reset"), command, run)
         .ready(is_ready)

@@ -18,6 +18,8 @@ pub(super) struct Run {
     /// The outputs of the statements that have begun.
     pub outputs: RefCell<Vec<Output>>,
     pub is_running: Cell<bool>,
+    /// The statements that have not begun, the next one last.
+    waiting: RefCell<Vec<Statement>>,
     is_redraw_due: Cell<bool>,
     redraw: UseForceUpdateHandle,
 }
@@ -37,11 +39,12 @@ impl Run {
     /// Creates the idle state for running the SQL editor's script. `redraw` renders the view again
     /// when that state changes.
     pub(super) fn new(redraw: UseForceUpdateHandle) -> Self {
-        let (session, outputs, is_running, is_redraw_due) = Default::default();
+        let (session, outputs, is_running, waiting, is_redraw_due) = Default::default();
         Self {
             session,
             outputs,
             is_running,
+            waiting,
             is_redraw_due,
             redraw,
         }
@@ -53,12 +56,39 @@ impl Run {
         self.redraw.force_update();
     }
 
-    /// Runs a SQL script's statements in order, stopping at the first failure. Their outputs
-    /// replace those of the previous run.
-    pub(super) async fn all(self: Rc<Self>, script: String) {
+    /// Begins a script, whose outputs replace those of the last run. The future runs its
+    /// statements.
+    pub(super) fn begin(self: &Rc<Self>, script: &str) -> impl Future<Output = ()> + use<> {
         self.outputs.take();
         self.is_running.set(true);
-        for statement in statements(&script) {
+        self.waiting
+            .replace(statements(script).into_iter().rev().collect());
+        Rc::clone(self).run_waiting()
+    }
+
+    /// Tells whether a statement is under way that takes effect even if its request is dropped.
+    pub(super) fn is_changing(&self) -> bool {
+        let outputs = self.outputs.borrow();
+        let is_query =
+            |output: &Output| output.is_running && output.statement.kind() != Kind::Other;
+        self.is_running.get() && !outputs.last().is_some_and(is_query)
+    }
+
+    /// Drops the statements that have not begun. Returns true if the running one is a query, which
+    /// the caller then aborts. Any other statement shows its outcome.
+    pub(super) fn stop(&self) -> bool {
+        self.waiting.take();
+        let is_query = !self.is_changing();
+        if is_query {
+            self.end();
+        }
+        is_query
+    }
+
+    /// Runs the waiting statements in order, until one fails.
+    async fn run_waiting(self: Rc<Self>) {
+        let next = || self.waiting.borrow_mut().pop();
+        while let Some(statement) = next() {
             let (path, body) = statement.request(&self.session.borrow());
             self.outputs.borrow_mut().push(Output {
                 statement: statement.clone(),
@@ -97,7 +127,7 @@ impl Run {
     }
 
     /// Marks the script as no longer running, and an unfinished statement as stopped.
-    pub(super) fn end(&self) {
+    fn end(&self) {
         if let Some(output) = self.outputs.borrow_mut().last_mut() {
             output.is_stopped = std::mem::take(&mut output.is_running);
         }

@@ -100,9 +100,14 @@ fn Settings(
     let mut fields = Vec::new();
     for (key, option, values) in SETTINGS {
         let value = typed.get(key);
-        if value != old.get(key) && !value.is_empty() {
-            command = command.option(option, value);
-            changed.set(key, value);
+        let meant = match (key, value.trim()) {
+            ("retention.ms", "") => "-1",
+            ("columns" | "partition.by", "") => "none",
+            (_, meant) => meant,
+        };
+        if meant != old.get(key) && value != old.get(key) {
+            command = command.option(option, meant);
+            changed.put(key, meant);
         }
 
         let field = Field::new(

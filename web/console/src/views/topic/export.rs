@@ -21,6 +21,8 @@ const EXPORT: Limit = Limit {
 pub(super) struct ExportProps {
     pub chosen: Vec<Rc<Row>>,
     pub shown: Rc<Vec<Rc<Row>>>,
+    /// Whether other pages than the shown one may have records.
+    pub has_other_pages: bool,
     pub on_close: Callback<()>,
 }
 
@@ -30,12 +32,20 @@ pub(super) fn Export(
     ExportProps {
         chosen,
         shown,
+        has_other_pages,
         on_close,
     }: &ExportProps,
 ) -> Html {
     let route = use_route();
     let task = use_task();
-    let which = use_state(|| if chosen.is_empty() { "shown" } else { "chosen" }.to_owned());
+    let which = use_state(|| {
+        let first = match (chosen.is_empty(), has_other_pages) {
+            (false, _) => "chosen",
+            (true, true) => "all",
+            (true, false) => "shown",
+        };
+        first.to_owned()
+    });
     let kind = use_state(|| "jsonl".to_owned());
     let report = use_state(|| Ok(String::new()));
 
@@ -85,8 +95,18 @@ pub(super) fn Export(
             "Every byte is kept. Bytes that are no text are written in Base64.",
         )
     };
+    let rest = if *has_other_pages && *which == "shown" {
+        t(
+            "다른 페이지의 레코드는 빠집니다.",
+            "The records of the other pages are left out.",
+        )
+    } else {
+        ""
+    };
     let body = vec![
-        Field::for_state(t("범위", "Which records"), &which).select(&choices),
+        Field::for_state(t("범위", "Which records"), &which)
+            .hint(rest)
+            .select(&choices),
         Field::for_state(t("파일 형식", "File format"), &kind)
             .hint(hint)
             .select(&[("jsonl", "JSON lines"), ("csv", "CSV")]),
@@ -158,6 +178,7 @@ async fn read_all(
         "한도에 닿아 나머지는 빠져 있습니다.",
         "The limit was reached, so the rest is missing."
     );
-    search.gaps.extend(search.scan.next_page().map(|_| limit));
-    Ok((search.scan.rows(), search.gaps))
+    let mut gaps = search.gaps();
+    gaps.extend(search.scan.next_page().map(|_| limit));
+    Ok((search.scan.rows(), gaps))
 }

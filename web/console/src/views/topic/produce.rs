@@ -353,7 +353,6 @@ fn header(draft: &UseStateHandle<Draft>, at: usize) -> Html {
 /// The properties of the dialog that produces selected records again.
 #[derive(PartialEq, Properties)]
 pub(super) struct ResendProps {
-    pub topic: Rc<Topic>,
     /// By partition and offset.
     pub rows: Vec<Rc<Row>>,
     pub on_written: Callback<ProduceResult>,
@@ -364,18 +363,18 @@ pub(super) struct ResendProps {
 #[component]
 pub(super) fn Resend(
     ResendProps {
-        topic,
         rows,
         on_written,
         on_close,
     }: &ResendProps,
 ) -> Html {
+    // A dead letter that does not name its topic must not go back to the topic of dead letters.
     let target = use_state(|| {
         rows.iter()
             .map(|row| original_topic(&row.record))
             .reduce(|a, b| a.filter(|a| Some(a) == b.as_ref()))
             .flatten()
-            .unwrap_or_else(|| topic.name.clone())
+            .unwrap_or_default()
     });
     let keeps_partition = use_state(|| false);
     let placing = if *keeps_partition {
@@ -408,6 +407,7 @@ pub(super) fn Resend(
     ]);
 
     let records = count_with_noun(rows.len(), "레코드", "record");
+    let ready = !name.is_empty();
     let rows = rows.clone();
     let on_written = on_written.clone();
     let run = action(move || {
@@ -419,7 +419,7 @@ pub(super) fn Resend(
         )
     });
     html! {
-        <Change title={t!("{records} 다시 보내기", "Resend {records}")} verb={t("보내기", "Send")} {command} {run} {on_close}>
+        <Change title={t!("{records} 다시 보내기", "Resend {records}")} verb={t("보내기", "Send")} {command} {ready} {run} {on_close}>
             { fields }
         </Change>
     }

@@ -1,7 +1,7 @@
 //! A page of records, a search that goes through the topic, or its tail.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::controls::Controls;
 use super::export::Export;
@@ -81,7 +81,8 @@ enum OpenDialog {
     Export,
 }
 
-type SelectedRows = BTreeMap<(i32, i64), Rc<Row>>;
+/// The partitions and offsets of the chosen records.
+type SelectedRows = BTreeSet<(i32, i64)>;
 
 /// Renders a topic's record browser, with its search controls and its dialogs to inspect, resend
 /// and export records.
@@ -112,6 +113,9 @@ pub(super) fn Records(
         Query::from_route(route).map(|query| RecordBrowser::start(query, task, redraw))
     });
 
+    let choose_none = set(&chosen, SelectedRows::new());
+    use_effect_with((route.clone(), *searches), move |_| choose_none.emit(()));
+
     let controls = html! { <Controls {topic} on_search={set(&searches, *searches + 1)}/> };
     let browsing = match &*browsing {
         Ok(browsing) => browsing,
@@ -119,7 +123,13 @@ pub(super) fn Records(
     };
     let shown = browsing.shown.borrow();
     let reading = schemas::decode_options(browsing.query.formats);
-    let chosen_rows: Vec<_> = chosen.values().cloned().collect();
+    // A tail drops its oldest rows, and no action takes a row that is not listed.
+    let listed = shown
+        .rows
+        .iter()
+        .filter(|row| chosen.contains(&row.place()));
+    let mut chosen_rows: Vec<_> = listed.cloned().collect();
+    chosen_rows.sort_by_key(|row| row.place());
     let on_close = set(&open, OpenDialog::Nothing);
     let dialog = match &*open {
         OpenDialog::Nothing => Html::default(),
@@ -131,16 +141,17 @@ pub(super) fn Records(
             on_close,
         ),
         OpenDialog::Resend(rows) => {
-            html! { <Resend {topic} rows={rows.clone()} {on_written} {on_close}/> }
+            html! { <Resend rows={rows.clone()} {on_written} {on_close}/> }
         }
         OpenDialog::Export => {
-            html! { <Export chosen={chosen_rows.clone()} shown={&shown.rows} {on_close}/> }
+            let has_other_pages = browsing.has_other_pages(&shown);
+            html! { <Export chosen={chosen_rows.clone()} shown={&shown.rows} {has_other_pages} {on_close}/> }
         }
     };
 
     let actions = [
-        when(!chosen.is_empty(), || {
-            let count = format::count(chosen.len() as i64);
+        when(!chosen_rows.is_empty(), || {
+            let count = format::count(chosen_rows.len() as i64);
             let resend = small_button(
                 t!("선택한 {count}개 다시 보내기", "Resend {count} chosen"),
                 set(&open, OpenDialog::Resend(chosen_rows)),
@@ -156,7 +167,7 @@ pub(super) fn Records(
         when(!shown.rows.is_empty(), || {
             let rows = Rc::clone(&shown.rows);
             let choose_all = edit(&chosen, move |chosen, ()| {
-                chosen.extend(rows.iter().map(|row| (row.place(), row.clone())));
+                chosen.extend(rows.iter().map(|row| row.place()));
             });
             fragment([
                 small_button(t("모두 선택", "Select all"), choose_all),
@@ -218,9 +229,9 @@ fn table(
         .column(t("선택", "Choose"), move |row| {
             let own = Rc::clone(row);
             let toggle = edit(&chosen, move |chosen, is_on| {
-                _ = if is_on { chosen.insert(own.place(), own.clone()) } else { chosen.remove(&own.place()) };
+                _ = if is_on { chosen.insert(own.place()) } else { chosen.remove(&own.place()) };
             });
-            bare_checkbox(Some(place(row)), chosen.contains_key(&row.place()), toggle)
+            bare_checkbox(Some(place(row)), chosen.contains(&row.place()), toggle)
         })
         .class("choice")
         .column(t("시각", "Time"), |row| trusted_text(&clock::format_local_exact(row.record.timestamp)))
@@ -303,6 +314,11 @@ impl RecordBrowser {
     /// Returns whether the browser follows new records as they arrive.
     fn is_live(&self) -> bool {
         self.query.start == Start::Live
+    }
+
+    /// Tells whether the query may select records beside those that are shown.
+    fn has_other_pages(&self, shown: &DisplayState) -> bool {
+        !self.is_live() && (self.query.page.is_some() || !matches!(shown.end, Some(Ok(None))))
     }
 
     /// Starts reading records in the background, continuing the paused search if there is one.
@@ -391,7 +407,7 @@ impl RecordBrowser {
             search.scan.rows()
         });
         shown.progress = Some((read, offsets, search.bytes));
-        shown.gaps.clone_from(&search.gaps);
+        shown.gaps = search.gaps();
 
         if search.is_failing() {
             shown.gaps.push(t!(
@@ -406,16 +422,21 @@ impl RecordBrowser {
     /// Renders the search's progress, and the button that pauses or resumes it.
     fn status(self: &Rc<Self>, shown: &DisplayState) -> Html {
         let records = format::count_with_noun(shown.rows.len(), "레코드", "record");
+        let has_next = matches!(shown.end, Some(Ok(Some(_))));
+        let records = match (self.has_other_pages(shown), &self.query.filter) {
+            (true, Some(_)) if has_next => t!(
+                "이 페이지의 {records} · 다음 페이지에 더 있을 수 있습니다",
+                "{records} on this page · more may match on the next"
+            ),
+            (true, _) if shown.end.is_some() => {
+                t!("이 페이지의 {records}", "{records} on this page")
+            }
+            _ => records,
+        };
         let (read, offsets, bytes) = match (&shown.end, shown.progress) {
             (Some(Err(failed)), _) => return problem(failed),
             (_, None) => return loading(),
-            (Some(Ok(next)), _) if self.query.filter.is_none() => {
-                let is_part = next.is_some() || self.query.page.is_some();
-                let records = if is_part {
-                    t!("이 페이지의 {records}", "{records} on this page")
-                } else {
-                    records
-                };
+            (Some(Ok(_)), _) if self.query.filter.is_none() => {
                 return el("div", "row", [el("b", "", [trusted_text(&records)])]);
             }
             (_, Some(progress)) => progress,
@@ -468,6 +489,13 @@ impl RecordBrowser {
                 None,
             ),
             None | Some(Err(_)) => Html::default(),
+            Some(Ok(_)) if query.filter.is_some() && !shown.gaps.is_empty() => empty(
+                t(
+                    "읽을 수 있는 레코드 중에는 검색 결과가 없습니다.",
+                    "Nothing was found in the records that could be read.",
+                ),
+                None,
+            ),
             Some(Ok(_)) if query.filter.is_some() => {
                 empty(t("검색 결과가 없습니다.", "No record matches."), None)
             }

@@ -17,11 +17,13 @@ use crate::model::topic_settings::{parse_positive, topics_command};
 use crate::prelude::*;
 use crate::views::dialogs::{ConfirmDialog, use_dialogs};
 use crate::views::flow::Neighbours;
+use crate::views::lag::with_fresh_lag;
 use crate::views::settings::{Configuration, TOPIC};
 
 /// Renders a topic's configuration, with buttons to add partitions, empty the topic or delete it.
 #[component]
 pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
+    use_language();
     let dialogs = use_dialogs();
     let grown = Rc::clone(topic);
     let destroys = |request: ConfirmDialog| {
@@ -128,7 +130,7 @@ fn delete_records_dialog(topic: &Topic) -> ConfirmDialog {
         t!("토픽 비우기", "Empty the topic"),
         t("비우기", "Empty"),
         command,
-        action(move || delete_records(name.clone())),
+        action(move || with_fresh_lag(delete_records(name.clone()))),
     )
 }
 
@@ -187,7 +189,7 @@ fn delete_topic_dialog(name: String) -> ConfirmDialog {
         t!("토픽 삭제", "Delete the topic"),
         t("삭제", "Delete"),
         command,
-        action(move || delete(name.clone())),
+        action(move || with_fresh_lag(delete(name.clone()))),
     )
     .then(Route::to("topics"))
 }
