@@ -4,11 +4,13 @@
 //! record, offset, setting and credential.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ottla_tests::dump::dumped_alike;
-use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::peer::{Kind, Peer, free_port};
 use ottla_tests::program::{class_path, command, java, java_with, run};
 use ottla_tests::wait::Wait;
 
@@ -39,6 +41,54 @@ fn after_a_clean_stop() {
 #[ignore = "needs Java"]
 fn after_a_kill() {
     there_and_back(Peer::kill);
+}
+
+#[test]
+#[ignore = "needs Java"]
+fn dynamic_listeners_and_connection_limits_go_on_acting() {
+    const PROTOCOLS: &[(&str, &str)] = &[(
+        "listener.security.protocol.map",
+        "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,EXTRA:PLAINTEXT",
+    )];
+    const LIMIT: usize = 8;
+    let mut peer = Peer::start(Kind::Kafka, PROTOCOLS);
+    let port = free_port();
+    let listeners = format!(
+        "PLAINTEXT://{},CONTROLLER://{},EXTRA://127.0.0.1:{port}",
+        peer.address(),
+        peer.controller_address()
+    );
+    let alter = format!(
+        "--bootstrap-server {} --alter --broker 1 --add-config listeners=[{listeners}],max.connections={LIMIT}",
+        peer.bootstrap()
+    );
+    run(java(
+        "kafka.admin.ConfigCommand",
+        &Vec::from_iter(alter.split(' ')),
+    ))
+    .ok();
+
+    let assert_limited = |peer: &Peer| {
+        let is_open =
+            Wait::up_to(SHELL_READS_WITHIN).until(|| served(port, SHELL_READS_WITHIN).is_some());
+        assert!(is_open, "{}", peer.last_words());
+        let held = (0..=LIMIT).map_while(|_| served(port, Duration::from_secs(3)));
+        assert!(Vec::from_iter(held).len() <= LIMIT, "{:?}", peer.kind());
+    };
+    assert_limited(&peer);
+    assert!(peer.stop(), "Apache Kafka did not stop in time");
+    peer.hand_over(Kind::Ottla, PROTOCOLS);
+    assert_limited(&peer);
+}
+
+/// Opens a connection, and returns it if the broker answers ApiVersions on it `within` that time.
+fn served(port: u16, within: Duration) -> Option<TcpStream> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(within)).ok()?;
+    let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
+    stream.write_all(&request).ok()?;
+    stream.read_exact(&mut [0; 4]).ok()?;
+    Some(stream)
 }
 
 fn there_and_back(end: impl FnOnce(&mut Peer)) {
