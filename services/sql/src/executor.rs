@@ -63,8 +63,8 @@ pub trait Host {
     /// Returns some of a topic's oldest records, followed by some of its newest.
     async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>, Self::Error>;
 
-    /// Gives `visit` all records of a topic, or as many as can be read in a few seconds. The default
-    /// suits a host whose samples are whole topics.
+    /// Gives `visit` all records of a topic, or as many as can be read in a few seconds. The
+    /// default suits a host whose samples are whole topics.
     async fn scan(
         &self,
         _topic: &str,

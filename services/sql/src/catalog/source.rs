@@ -278,8 +278,8 @@ impl Source {
         }
     }
 
-    /// Tells whether this is a table to which a capture may send a `TRUNCATE`. An empty topic counts
-    /// by its name, since a capture's topics are called `PREFIX.SCHEMA.TABLE`.
+    /// Tells whether this is a table to which a capture may send a `TRUNCATE`. An empty topic
+    /// counts by its name, since a capture's topics are called `PREFIX.SCHEMA.TABLE`.
     pub(crate) fn may_be_captured(&self, contents: Contents) -> bool {
         let is_of_capture = contents == Contents::Changes
             || contents == Contents::Empty && self.topic.contains('.');

@@ -182,7 +182,8 @@ impl PersistentQuery {
             return self.sink.check();
         }
 
-        // A fixed result stops the query at a number that does not fit, and takes any value as text.
+        // A fixed result stops the query at a number that does not fit, and takes any value as
+        // text.
         let fits = |(old, new): (&Column, &Column)| old == new || old.ty == Type::String;
         let has_same_columns = before.columns.len() == plan.columns.len()
             && before.columns.iter().zip(&plan.columns).all(fits);

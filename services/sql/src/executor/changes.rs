@@ -79,8 +79,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(all)
     }
 
-    /// Extends the columns that were inferred from a sample to the whole backlog of `query`. Once it
-    /// runs, its keys and its earlier rows cannot change.
+    /// Extends the columns that were inferred from a sample to the whole backlog of `query`. Once
+    /// it runs, its keys and its earlier rows cannot change.
     async fn survey(&self, source: Source, query: &Query) -> Result<Source, H::Error> {
         // One word among numbers must not take the operators of numbers from the query.
         let is_copied = |item: &SelectItem| match item {

@@ -335,7 +335,8 @@ impl PayloadInference {
         self.format.is_none()
     }
 
-    /// Returns the shape of the sampled values, if the columns are the fields of plain JSON objects.
+    /// Returns the shape of the sampled values, if the columns are the fields of plain JSON
+    /// objects.
     pub(super) fn plain_objects(&self) -> Option<&Shape> {
         let has_fields = self.written.as_ref().and_then(Type::fields).is_some();
         (self.is_plain_json() && has_fields).then_some(&self.json)

@@ -1,4 +1,5 @@
-//! [`Truncates`]: a captured `TRUNCATE` deletes the rows that its table has sent through a partition.
+//! [`Truncates`]: a captured `TRUNCATE` deletes the rows that its table has sent through a
+//! partition.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
