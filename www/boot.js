@@ -1,6 +1,7 @@
 // Starts the page's program; everything else is in it.
 import init from "./page.js";
 import { loadCourse, numbersOf } from "./course.js";
+import { forgetWork, readWork, writeWork } from "./work.js";
 
 const program = fetch(new URL("page_bg.wasm", import.meta.url));
 
@@ -34,6 +35,7 @@ let host;
 const python = () => (host ??= import(`./python/host.js?${Date.now()}`).catch((error) => ((host = null), Promise.reject(error))));
 window.servePython = ({ python: id, port }) => python().then(({ serve }) => serve(id, port)).catch(() => port?.postMessage("unloaded"));
 
+Object.assign(window, { forgetWork, readWork, writeWork });
 window.loadCourse = async (open) => JSON.stringify(await loadCourse(open));
 
 // A page that came by plain HTTP from another machine has no clipboard, but may copy a selection.
@@ -53,24 +55,32 @@ let editor;
 let retry = "";
 window.loadEditor = () => (editor ??= import(`./editor/editor.js${retry}`).catch(() => ([editor, retry] = [null, `?${Date.now()}`])));
 
+/** An empty entry of the cache, which says that it has everything. */
+const ALL_KEPT = "all-kept";
+
+/** The page reads the root's mark whenever it draws the button anew. */
+function show(state) {
+  document.documentElement.dataset.offline = state;
+  document.querySelector(".keep-offline")?.setAttribute("data-state", state);
+}
+window.caches?.match(ALL_KEPT).then((mark) => mark && show("✓"), () => {});
+
 addEventListener("click", async ({ target }) => {
   if (!target.matches?.(".keep-offline")) return;
-  const show = (state) => (target.dataset.state = state);
   try {
     show("…");
     const open = Number(new URLSearchParams(location.search).get("lesson"));
     const lessons = numbersOf(await loadCourse(open, { seeksUnlisted: true })).map((number) => `lessons/${number}.json`);
-    await (await caches.open("ottla")).addAll(["engine-parts.js", "engine-parts_bg.wasm", "editor/editor.js", "editor/library.js", ...lessons]);
+    const cache = await caches.open("ottla");
+    await cache.addAll(["engine-parts.js", "engine-parts_bg.wasm", "editor/editor.js", "editor/library.js", ...lessons]);
     await (await python()).download((part) => show(`${Math.min(99, Math.round(100 * part))} %`));
     await navigator.serviceWorker.ready;
+    await cache.put(ALL_KEPT, new Response());
     show("✓");
   } catch {
     show("✕");
   }
 });
-
-// A link into the page that is open already.
-addEventListener("hashchange", () => location.reload());
 
 // Next time it needs no network. That has time until everything runs. Browsers allow that to pages that came by HTTPS or from this machine.
 setTimeout(() => navigator.serviceWorker?.register("offline.js").catch(() => {}), 3_000);

@@ -16,6 +16,7 @@ const OUTCOMES = {
   Unreadable: ["링크가 잘렸거나 깨짐", "the link is cut short or broken"],
   NoLesson: ["레슨의 링크가 아님", "not a link of a lesson"],
   OtherGoals: ["그 레슨과 목표가 다름", "its goals are not that lesson's"],
+  NoWork: ["링크 복사로 만든 링크가 아님", "not made with Copy link"],
   NoLink: ["링크가 없음", "no link"],
   Endless: ["재생이 끝나지 않음", "the replay does not end"],
 };
@@ -26,24 +27,41 @@ const spoken = (texts) => texts[isKorean ? 0 : 1];
 /** @param {string} id */
 const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
+/** A link, which a browser may show without its scheme, in the quotes or brackets of an export. */
+const LINK = /["<(]?((?:https?:\/\/|[\w.-]+(?::\d+)?\/(?=[^\s",]*#))[^\s"<>#,]*(?:#[\w.~-]*[\w-]|#)?)\.?[">)]?/g;
+
 /**
- * Splits pasted text into names and links. A name stands before its link, in the same line or the one above.
+ * Returns the links of a pasted line, and its other cells as one name.
+ * @param {string} line
+ */
+function readLine(line) {
+  // Messengers encode these two.
+  const plain = line.replace(/%23|%7E/gi, decodeURIComponent);
+  const links = [...plain.matchAll(LINK)].map(([, link]) => link);
+  // A spreadsheet's export quotes a cell that has a comma.
+  const cells = plain.replace(LINK, "\t").replace(/"((?:[^"]|"")*)"/g, (_, inner) => `\t${inner.replaceAll('""', '"')}\t`).split("\t");
+  const name = cells.map((cell) => cell.replace(/^[\s,;:]+|[\s,;:]+$/g, "")).filter((cell) => cell).join(" ");
+  return { name, links, hasColumns: /\t|^,|,$/.test(line) };
+}
+
+/**
+ * Splits pasted text into names and links. A name stands in the line of its link. Only if no name does, the line above
+ * a link is its name: else that line is of a student who has handed in nothing.
  * @param {string} text
  * @returns {Row[]}
  */
 function readRows(text) {
+  const lines = text.split(/[\r\n]+/).filter((line) => line.trim()).map(readLine);
+  const areNamesAbove = !lines.some(({ name, links, hasColumns }) => hasColumns || (name && links.length > 0));
   /** @type {Row[]} */
   const rows = [];
-  for (const line of text.split(/[\r\n]+/).filter((line) => line.trim())) {
-    const [first, ...rest] = line.split(/(https?:\/\/[^\s"<>]*?(?:#[\w.~-]*|(?=[\s"<>]|$)))/);
-    const links = rest.filter((_, at) => at % 2 === 0);
-    // A spreadsheet's export quotes a name that has a comma.
-    let name = first.replace(/^\s+|[\s,;:<]+"?$/g, "").replace(/^"(.*)"$/, (_, inner) => inner.replaceAll('""', '"'));
-    if (!name && rows.at(-1)?.outcome === "NoLink") name = rows.pop()?.name ?? "";
-    name ||= rows.at(-1)?.name ?? "";
-    for (const link of links.length > 0 ? links : [""]) {
-      const lesson = link.includes("~") ? "" : (/[?&]lesson=(\d+)/.exec(link)?.[1] ?? "");
-      rows.push({ name, link, lesson, outcome: link ? "Waiting" : "NoLink", reached: 0, goals: 0, lines: 0 });
+  for (const line of lines) {
+    const isBelowName = areNamesAbove && !line.name && rows.at(-1)?.outcome === "NoLink";
+    const name = isBelowName ? (rows.pop()?.name ?? "") : line.name;
+    for (const link of line.links.length > 0 ? line.links : [""]) {
+      const lesson = link.includes("~") ? "" : (/[?&;]lesson=(\d+)/.exec(link)?.[1] ?? "");
+      const outcome = /#[\w-]/.test(link) ? "Waiting" : link ? "NoWork" : "NoLink";
+      rows.push({ name, link, lesson, outcome, reached: 0, goals: 0, lines: 0 });
     }
   }
   return rows;
@@ -108,7 +126,7 @@ function tableOf(rows, marks) {
   const goals = Array.from({ length: Math.min(GOALS_SHOWN, Math.max(0, ...rows.map((row) => row.goals))) }, (_, at) => at);
   const head = [["이름", "Name"], ["레슨", "Lesson"], ...goals.map((at) => [`목표 ${at + 1}`, `Goal ${at + 1}`]), ["달성", "Reached"], ["목표 수", "Goals"], ["입력한 줄", "Lines typed"], ["결과", "Result"]];
   const cells = (/** @type {Row} */ row) => [
-    row.name,
+    row.name || spoken(["(이름 없음)", "(no name)"]),
     // The first steps are listed as lesson 0.
     row.lesson === "100" ? "0" : row.lesson,
     ...goals.map((at) => (at >= row.goals ? "" : marks[at < row.reached ? 0 : 1])),
@@ -151,7 +169,7 @@ async function checkAll() {
     for (const [at, row] of rows.entries()) {
       byId("progress").textContent = `${at} / ${rows.length}`;
       show();
-      if (row.link) await replay(row, show);
+      if (row.outcome === "Waiting") await replay(row, show);
     }
     show();
     byId("progress").textContent = `${rows.length} / ${rows.length}`;

@@ -1,7 +1,12 @@
-// Keeps the page for when there is no network. What the network has comes first: nobody is left with an old page.
+// Keeps the page for when the network or the host fails. What the network has comes first: nobody is left with an old page.
 const CACHE = "ottla";
+/** A host that takes longer for a file of which there is a copy counts as down. */
+const PATIENCE_MS = 3_000;
+/** For so long after that the copies serve at once, since the page loads its files one after another. */
+const DOWN_MS = 30_000;
+let downUntil = 0;
 const fonts = ["fonts/ottla-sans.woff2", "fonts/ottla-more.woff2", "fonts/ottla-lessons.woff2"];
-const programs = ["page.js", "page_bg.wasm", "boot.js", "course.js", "engine.js", "engine_bg.wasm", "engine-worker.js"];
+const programs = ["page.js", "page_bg.wasm", "boot.js", "course.js", "work.js", "engine.js", "engine_bg.wasm", "engine-worker.js"];
 const styles = ["tokens.css", "page.css", "drawing.css", "panels.css", "streams.css", "parts.css", "screens.css"];
 const own = ["./", ...programs, ...styles, "icon.svg", ...fonts, "lessons/index.json", "class.html", "class.js", "class.css"];
 
@@ -36,13 +41,18 @@ self.addEventListener("fetch", (event) => {
 
 async function answer(event, address) {
   const cache = await caches.open(CACHE);
-  try {
-    const response = await fetch(event.request);
+  const kept = await cache.match(address);
+  if (kept && Date.now() < downUntil) return kept;
+
+  const fetched = fetch(event.request).then((response) => {
     if (response.ok) event.waitUntil(cache.put(address, response.clone()));
     return response;
-  } catch (error) {
-    const kept = await cache.match(address);
-    if (kept) return kept;
-    throw error;
-  }
+  });
+  if (!kept) return fetched;
+
+  const silence = new Promise((resolve) => setTimeout(resolve, PATIENCE_MS));
+  const response = await Promise.race([fetched.catch(() => {}), silence]);
+  if (response && response.status < 500 && response.status !== 429) return response;
+  downUntil = Date.now() + DOWN_MS;
+  return kept;
 }

@@ -67,7 +67,7 @@ try {
   const solved = await copyLink();
 
   await page.goto(`${server.url}class.html?lang=en`);
-  const lines = [`"Kim, <b>A</b>",${solved}`, "=1+1", halfway, `Cut\t${solved.slice(0, -9)}`, "Absent"];
+  const lines = [`"Kim, <b>A</b>",${solved}`, `${halfway}\t=1+1`, `Cut\t${solved.slice(0, -9)}`, "Absent", `<${halfway}>`, `Lee ${solved.split("#")[0]}`];
   await page.locator("#links").fill(lines.join("\r\n"));
   await page.locator("#check").click();
   const [download] = await Promise.all([page.waitForEvent("download"), page.locator("#csv").click()]);
@@ -77,9 +77,16 @@ try {
     "'=1+1,101,1,0,1,2,1,not solved",
     "Cut,101,,,,,,the link is cut short or broken",
     "Absent,,,,,,,no link",
+    "(no name),101,1,0,1,2,1,not solved",
+    "Lee,101,,,,,,not made with Copy link",
     "",
   ]);
   assert.equal(await page.locator("#results td").first().innerText(), "Kim, <b>A</b>");
+
+  await page.locator("#links").fill(["Absent", "Park", solved].join("\n"));
+  await page.locator("#check").click();
+  await page.locator("#progress").getByText("2 / 2").waitFor();
+  assert.deepEqual(await page.locator("#results td:is(:first-child, :last-child)").allInnerTexts(), ["Absent", "no link", "Park", "solved"]);
   assert.deepEqual(complaints, []);
   console.log("ok  a course");
 } finally {

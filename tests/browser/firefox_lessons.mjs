@@ -25,7 +25,7 @@ async function play(tell, numbers) {
   fill(find(".speed input"), 7);
 
   let terminal = 0;
-  const field = () => find(".entry input", terminal);
+  const field = () => find(".entry textarea", terminal);
   const press = (key, ctrlKey) => field().dispatchEvent(new KeyboardEvent("keydown", { key, ctrlKey, bubbles: true }));
   for (const line of solution.flat()) {
     const [sign, rest] = [line[0], line.slice(1)];

@@ -24,7 +24,7 @@ try {
   const another = async (terminal) => {
     await press(page.locator(".terminals .more"));
     // Whoever opens a terminal types in it next.
-    await page.waitForFunction((terminal) => document.activeElement === document.querySelectorAll(".entry input")[terminal - 1], terminal);
+    await page.waitForFunction((terminal) => document.activeElement === document.querySelectorAll(".entry textarea")[terminal - 1], terminal);
     await consume();
   };
 
@@ -34,7 +34,7 @@ try {
   await page.locator(".goals li").first().waitFor();
   await reach(page, page.locator(".speed input"));
   for (let tenths = 0; tenths < 7; tenths++) await page.keyboard.press("ArrowRight");
-  await reach(page, page.locator(".entry input"));
+  await reach(page, page.locator(".entry textarea"));
   await consume();
   await reached(1);
   await another(2);

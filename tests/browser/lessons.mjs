@@ -22,7 +22,7 @@ const keyboard = (page) => ({
     await page.keyboard.press("Enter");
   },
   async enter(line, terminal) {
-    const field = page.locator(".entry input").nth(terminal);
+    const field = page.locator(".entry textarea").nth(terminal);
     if ((await field.count()) === 0) {
       await reach(page, page.locator(".terminals .more"));
       await page.keyboard.press("Enter");

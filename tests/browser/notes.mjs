@@ -69,8 +69,8 @@ async function play(browser, url, note) {
   for (const { line, terminal: name, typed, then, words } of note.commands) {
     const place = await terminal(name);
     const type = async () => {
-      await place.locator("input").fill(typed);
-      await place.locator("input").press("Enter");
+      await place.locator("textarea").fill(typed);
+      await place.locator("textarea").press("Enter");
     };
     const elsewhere = ELSEWHERE.find(([command]) => command.test(typed));
     await type();

@@ -13,7 +13,9 @@ const ELSEWHERE = /^((console|editor|python)\/.*|engine-parts.*|offline\.js|prev
 
 const host = await mkdtemp(join(tmpdir(), "ottla-"));
 await symlink(DIST, join(host, "kafka"));
-const server = await serve(host);
+/** What the host answers instead of its files. */
+let fault;
+const server = await serve(host, () => fault);
 const browser = await launch();
 try {
   const { page } = await open(browser, `${server.url}kafka/`, { lang: "en", viewport: LAPTOP });
@@ -29,9 +31,18 @@ try {
 
   await page.locator(".keep-offline").click();
   await page.locator('.keep-offline[data-state="✓"]').waitFor();
+  const session = await page.context().newCDPSession(page);
+  await session.send("ServiceWorker.enable");
+  for (fault of [502, new Promise(() => {})]) {
+    // A new worker has not yet found the host to be down.
+    await session.send("ServiceWorker.stopAllWorkers");
+    await page.reload();
+    await page.locator('.app:not(.awaited) .keep-offline[data-state="✓"]').waitFor({ timeout: 60_000 });
+  }
   server.close();
+  await session.send("ServiceWorker.stopAllWorkers");
   await page.reload();
-  await page.locator(".entry input:enabled").first().waitFor({ timeout: 60_000 });
+  await page.locator(".entry textarea:enabled").first().waitFor({ timeout: 60_000 });
   await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic exam-topic`);
   await says(page, "Created topic exam-topic.");
   await type(page, "python -c 'print(6 * 7)'");

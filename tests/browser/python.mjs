@@ -109,12 +109,14 @@ const RUNS = {
     await page.screenshot({ path: join(ROOT, ".tools/screenshots/python.png") });
     await page.locator(".util .copy").click();
     await page.waitForURL(/#./);
+    const link = page.url();
     await input(page).press("Control+c");
     await sees(page, 'consumer.py", line 8');
     await ends(page);
 
     asked.length = 0;
-    await page.reload();
+    await page.goto("about:blank");
+    await page.goto(link);
     await sees(page, "received: 서울");
     await page.locator(".timeline input").press("Home");
     await log(page).getByText("received: 서울").waitFor({ state: "detached" });
@@ -139,7 +141,7 @@ const RUNS = {
 
   async firefox() {
     const probe = (/** @type {(text: string) => void} */ tell) => setInterval(() => {
-      const [field, shown] = [document.querySelector(".app:not(.awaited) .entry input"), document.querySelector(".log")];
+      const [field, shown] = [document.querySelector(".app:not(.awaited) .entry textarea"), document.querySelector(".log")];
       if (field && !shown?.textContent) {
         Object.assign(field, { value: "python producer.py && python consumer.py" });
         field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter", bubbles: true }));

@@ -15,7 +15,7 @@ const TYPES = {
 };
 
 /**
- * What `answer` gives for a path, or promises, is served instead of a file.
+ * What `answer` gives for a path, or promises, is served instead of a file. A number is a status.
  * @param {string} folder
  * @param {(path: string) => unknown} answer
  */
@@ -25,6 +25,7 @@ export async function serve(folder, answer = () => undefined) {
     const file = join(folder, path.endsWith("/") ? `${path}index.html` : path);
     try {
       const own = await answer(path);
+      if (typeof own === "number") return response.writeHead(own).end();
       if (own !== undefined) return response.writeHead(200, { "content-type": TYPES[extname(file)] ?? "text/plain" }).end(own);
       const type = { "content-type": TYPES[extname(file)] ?? "application/octet-stream" };
       const small = `${file}.br`;

@@ -52,7 +52,7 @@ async function follow(page, tutorial) {
 const TESTS = {
   async tutorials(page, url) {
     for (const name of readdirSync(TUTORIALS)) {
-      await page.goto(`${url}?lang=en&start=empty`);
+      await page.goto(`${url}?lang=en&start=empty&seed=${name.length}${name.charCodeAt(0)}`);
       await runs(page);
       await follow(page, readFileSync(join(TUTORIALS, name), "utf8"));
     }
@@ -183,9 +183,11 @@ const TESTS = {
 
     await page.locator(".copy").click();
     await page.waitForURL(/#./);
-    // The second reload resumes the work, and no longer has the link in its address.
+    const link = page.url();
+    await page.goto("about:blank");
+    // The reload resumes the work, and no longer has the link in its address.
     for (const round of ["link", "work"]) {
-      await page.reload();
+      await (round === "link" ? page.goto(link) : page.reload());
       await prints(page, "written");
       await type(page, "ls");
       await notices(page, "mine.py");
@@ -215,7 +217,7 @@ const TESTS = {
     await runs(page);
     await page.locator(".kill").waitFor();
     await inSight(page, ".picture", ".stage");
-    for (const selector of [".first-lesson", ".write", ".entry input"]) await inSight(page, selector, ".app");
+    for (const selector of [".first-lesson", ".write", ".entry textarea"]) await inSight(page, selector, ".app");
     assert.equal(await page.locator(".lessons button:visible").count(), 4, "one chapter is open");
     assert.deepEqual(await page.locator(".topics").getByText(/LEO|HW|epoch/).filter({ visible: true }).allTextContents(), []);
     await page.locator(".kill").click();
@@ -251,7 +253,7 @@ const [server, browser] = await Promise.all([serve(DIST), launch()]);
 try {
   for (const [name, test] of Object.entries(TESTS).filter(([name]) => !chosen.length || chosen.includes(name))) {
     const { page, complaints } = await open(browser, server.url, { lang: "en", viewport: LOW_LAPTOP });
-    page.setDefaultTimeout(Number(process.env.OTTLA_TEST_PATIENCE_MS ?? HANGS));
+    page.setDefaultTimeout(HANGS);
     await runs(page);
     await test(page, server.url).catch(async (error) => {
       console.log(await log(page).innerText());

@@ -422,14 +422,15 @@ pub fn open_transaction(view: &View) -> Option<u8> {
     Some(found?.terminal)
 }
 
-/// Returns a two-line caption about a consumer that reads one partition without a group, or `None`
-/// if none applies. The lines say how many records were read and how many the log still holds, to
-/// show that reading removes none.
+/// Returns a two-line caption about the newest consumer that reads one partition without a group,
+/// or `None` if none applies. The lines say how many records were read and how many the log still
+/// holds, to show that reading removes none.
 fn consumer_caption(lang: Lang, view: &View) -> Option<(String, String)> {
     let reader = view
         .clients
         .iter()
-        .find(|client| client.group.is_none() && client.positions.len() == 1)?;
+        .filter(|client| client.group.is_none() && client.positions.len() == 1)
+        .max_by_key(|client| client.process)?;
     let at = &reader.positions[0];
     let log = partitions(view)
         .find(|(topic, one)| (*topic, one.index) == (&at.topic, at.partition))?

@@ -341,21 +341,20 @@ impl Scale {
                 .saturating_sub(behind)
         };
 
-        // Offsets are never shortened. Values are, unless the whole log fits in wider cells.
+        // Offsets are never shortened. Values get the room that the whole log leaves them.
         let values = cells().filter(|cell| shows_value(cell)).chain(ghosts());
         let wanted = values
             .map(|cell| text_width(&cell.value) + 4.0)
             .fold(0.0, f64::max);
-        let wider = [(WIDE_CELL, 44.0), (44.0, CELL)]
-            .into_iter()
-            .find(|(cell, above)| {
-                wanted > *above && offsets.len().max(1) <= count(NO_STRIP_ROOM, *cell)
-            });
+        let widest = [CELL, 44.0].into_iter().find(|cell| wanted <= *cell);
+        let room = width - NO_STRIP_ROOM - END_ROOM.min(width / 4.0);
+        let share = (room / (offsets.len().max(1) + behind) as f64 - BETWEEN).floor();
 
         // A lost record needs room for its value.
         let narrow = if losses.is_empty() { CELL } else { 44.0 };
-        let cell = wider
-            .map_or(narrow, |(cell, _)| cell)
+        let cell = share
+            .min(widest.unwrap_or(WIDE_CELL))
+            .max(narrow)
             .max(8.0 * (end - 1).to_string().len() as f64);
         let keyed = cells().filter(|cell| !shows_value(cell) && !cell.value.is_empty());
         let wanted = keyed
@@ -644,7 +643,7 @@ mod tests {
         };
         assert_eq!(
             [430.0, 320.0, 240.0].map(|width| Scale::new(&partition, &[], width).cell),
-            [58.0, 44.0, CELL]
+            [58.0, 47.0, 31.0]
         );
         assert_eq!(fit("커피 주문", 20.0), "커");
     }

@@ -204,7 +204,7 @@ impl Engine {
                 session.switch(other);
                 self.stretch = None;
                 self.reporter.forget();
-                self.reporter.post(&Report::Began(session.inputs()));
+                self.reporter.post(&Report::Began(session.branches()));
                 self.forget_python();
             }
             Command::Record => self.reporter.post(&Report::Recorded(session.link())),
@@ -234,7 +234,7 @@ impl Engine {
     fn start_session(&mut self, session: Session) {
         self.files.begin(&session);
         self.forget_python();
-        self.reporter.post(&Report::Began(session.inputs()));
+        self.reporter.post(&Report::Began(session.branches()));
         self.setup = session.position();
         self.session = Some(session);
         self.missed_parts = 0;
@@ -263,7 +263,7 @@ impl Engine {
             if self.files.undo(session, self.setup) {
                 self.stretch = None;
                 self.reporter.forget();
-                self.reporter.post(&Report::Began(session.inputs()));
+                self.reporter.post(&Report::Began(session.branches()));
                 return self.forget_python();
             }
 
@@ -279,6 +279,11 @@ impl Engine {
 
         // A panic ends the engine at once, so the page gets each input before it is applied.
         let forks = session.now_us() < session.ends_us();
+        if forks {
+            session.fork();
+            self.reporter
+                .post(&Report::Forked(session.other_branches()));
+        }
         let apply = |session: &mut Session, input: Input| {
             let next = Recorded {
                 at_us: session.now_us(),

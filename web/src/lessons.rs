@@ -1,5 +1,7 @@
 //! The lessons that the page comes with: files `lessons/N.json`, which `lessons/index.json` lists.
 
+use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use crate::i18n::Lang;
@@ -92,4 +94,71 @@ pub fn steps(lesson: &Lesson, goal: Option<usize>) -> Vec<Step> {
         }
     }
     steps
+}
+
+/// Finds the bytes of an `example` in which it first differs from the most similar line of a goal's
+/// `solution`, as a whole word or value. The range is empty where something must be inserted.
+pub fn part_to_change(example: &str, solution: &[Step]) -> Option<Range<usize>> {
+    let common = |pairs: &mut dyn Iterator<Item = (char, char)>| -> usize {
+        let same = pairs.take_while(|(a, b)| a == b);
+        same.map(|(letter, _)| letter.len_utf8()).sum()
+    };
+    let likenesses = solution.iter().map(|Step { line, .. }| {
+        let head = common(&mut example.chars().zip(line.chars()));
+        let [own, other] = [example, line].map(|text| text[head..].chars().rev());
+        let tail = common(&mut own.zip(other));
+        (head + tail, Reverse(line.len()), head)
+    });
+    let (shared, Reverse(length), head) = likenesses.max()?;
+    if 2 * shared < example.len() || (shared, length) == (example.len(), example.len()) {
+        return None;
+    }
+
+    let is_border = |letter: char| " =:,/'\"{}[]".contains(letter);
+    if shared == example.len() && example[head..].chars().next().is_none_or(is_border) {
+        return Some(head..head);
+    }
+    let start = example[..head].rfind(is_border).map_or(0, |at| at + 1);
+    let end = example[head..]
+        .find(is_border)
+        .map_or(example.len(), |at| head + at);
+    Some(start..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_part_to_change_is_a_word_or_a_value() {
+        for (example, solution, marked) in [
+            ("read --offset 1", "read --offset 3", "read --offset <1>"),
+            (
+                "read --topic demo --all",
+                "read --topic mine --all",
+                "read --topic <demo> --all",
+            ),
+            (
+                "write linger.ms=3000",
+                "write linger.ms=30000",
+                "write linger.ms=3000<>",
+            ),
+            ("write acks=all", "write acks=1", "write acks=<all>"),
+            ("read --topic t", "read --topic t --all", "read --topic t<>"),
+            ("차:없음", "밥:없음", "<차>:없음"),
+            ("write it", "write it", "write it"),
+            ("cat a.json", "curl -d @b localhost", "cat a.json"),
+        ] {
+            let steps = ["^C", solution].map(|line| Step {
+                terminal: 0,
+                line: line.into(),
+            });
+            let mut shown = example.to_owned();
+            if let Some(part) = part_to_change(example, &steps) {
+                shown.insert(part.end, '>');
+                shown.insert(part.start, '<');
+            }
+            assert_eq!(shown, marked);
+        }
+    }
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::playground::own_files::FileRequest;
 use crate::playground::parts::Boards;
 use crate::playground::{
-    Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, LessonFault,
-    Recorded, Recording, Sheet, Subject, TimelineView, View,
+    Annotations, Branches, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson,
+    LessonFault, Recorded, Recording, Sheet, Subject, TimelineView, View,
 };
 
 /// The optional details that the page wants in the simulation engine's updates: the message
@@ -115,9 +115,11 @@ pub enum Report {
     NoLesson(LessonFault),
     /// A link holds no recording.
     Refused,
-    /// A world has begun, or another branch of it, with these inputs. The page keeps them for when
-    /// the engine breaks.
-    Began(Recording),
+    /// A world has begun, or another branch of it, with these inputs. The page keeps them, to save
+    /// them and for when the engine breaks.
+    Began(Branches),
+    /// An input in the past begins a branch. These are the other ones.
+    Forked(Vec<(u64, Recording)>),
     /// The input that is about to be applied, with its index.
     Next(u32, Recorded),
     /// The pictures of Connect and SQL.
@@ -140,6 +142,7 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../playground/src/lesson.rs"),
     include_bytes!("../playground/src/moments.rs"),
     include_bytes!("../playground/src/recording.rs"),
+    include_bytes!("../playground/src/recording/branches.rs"),
     include_bytes!("../playground/src/session.rs"),
     include_bytes!("../playground/src/clients.rs"),
     include_bytes!("../playground/src/losses.rs"),

@@ -1,6 +1,7 @@
 //! The placeholder shown while the engine loads: starting brokers, and a terminal that accepts
 //! input.
 
+use crate::playground::parts::BIN;
 use crate::playground::{BrokerView, Input, LineKind, LineView, TerminalView, View};
 
 /// As the first broker's shell has it.
@@ -28,6 +29,7 @@ fn terminal(id: u8) -> TerminalView {
     TerminalView {
         id,
         prompt: PROMPT.to_owned(),
+        directory: BIN.to_owned(),
         ..TerminalView::default()
     }
 }

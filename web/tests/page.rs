@@ -19,7 +19,7 @@ use ottla_web::playground::{
 use ottla_web::wire::Clock;
 use wasm_bindgen::JsCast;
 use wasm_bindgen_test::{wasm_bindgen_test, wasm_bindgen_test_configure};
-use web_sys::{Element, HtmlInputElement, KeyboardEvent, KeyboardEventInit};
+use web_sys::{Element, HtmlTextAreaElement, KeyboardEvent, KeyboardEventInit};
 use yew::platform::time::sleep;
 use yew::{BaseComponent, Callback};
 
@@ -310,7 +310,7 @@ async fn groups_show_their_lag_in_both_languages() {
 }
 
 /// A terminal, its input field, and what it has sent.
-async fn terminal() -> (Element, HtmlInputElement, Rc<RefCell<Vec<Input>>>) {
+async fn terminal() -> (Element, HtmlTextAreaElement, Rc<RefCell<Vec<Input>>>) {
     let line = LineView {
         kind: LineKind::Out,
         text: "Created topic exam-topic.".into(),
@@ -318,6 +318,7 @@ async fn terminal() -> (Element, HtmlInputElement, Rc<RefCell<Vec<Input>>>) {
     let terminal = TerminalView {
         id: 1,
         prompt: "broker1 bin$".into(),
+        directory: "/opt/kafka/bin".into(),
         running: None,
         lines: vec![line],
         exit_code: Some(0),
@@ -346,14 +347,14 @@ async fn terminal() -> (Element, HtmlInputElement, Rc<RefCell<Vec<Input>>>) {
 
     let place = render::<Terminal>(props).await;
     let field = place
-        .query_selector("input")
+        .query_selector("textarea")
         .expect("a selector")
         .expect("an input")
         .unchecked_into();
     (place, field, sent)
 }
 
-async fn press(field: &HtmlInputElement, key: &str, change: impl Fn(&KeyboardEventInit)) {
+async fn press(field: &HtmlTextAreaElement, key: &str, change: impl Fn(&KeyboardEventInit)) {
     let init = KeyboardEventInit::new();
     init.set_key(key);
     init.set_bubbles(true);

@@ -122,6 +122,10 @@ pub const GATE: &[Phase] = &[
             )?;
             run(in_node(["tests/browser/course.mjs", &page]), given.limit)?;
             run(
+                in_node(["tests/browser/work.mjs", &page, "lessons"]),
+                given.limit,
+            )?;
+            run(
                 in_node(["tests/browser/lessons.mjs", &page, "1"]),
                 given.limit,
             )
@@ -495,7 +499,7 @@ pub const DEEP: &[Phase] = &[
             tools::python()?;
             build_server()?;
 
-            let tests = "first_page slips tools accessible boxes keyboard teacher offline parts attached notes python student";
+            let tests = "first_page slips tools accessible boxes keyboard teacher offline parts attached notes python student work readable";
             let visit = |test| run(in_node([&format!("tests/browser/{test}.mjs")]), given.limit);
             tests.split(' ').try_for_each(visit)
         },

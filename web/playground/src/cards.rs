@@ -16,10 +16,7 @@ const OFFSETS_MAX: i64 = 16;
 /// Draws the picture that the lesson's goals choose, or else the code of a Streams example.
 pub(crate) fn draw_current(playground: &Playground, view: &View) -> Vec<Card> {
     let Playground {
-        world,
-        terminals,
-        progress,
-        ..
+        world, progress, ..
     } = playground;
 
     let Some((observations, focus)) = progress.as_ref().and_then(|progress| {
@@ -34,7 +31,7 @@ pub(crate) fn draw_current(playground: &Playground, view: &View) -> Vec<Card> {
     match focus {
         Focus::Hub(_) => Vec::new(),
         Focus::Producer(topic) => producer::draw(world, view, topic, observations),
-        Focus::PageCache(topic) => page_cache::draw(world, terminals, topic, observations),
+        Focus::PageCache(topic) => page_cache::draw(world, topic, observations),
         Focus::Znodes => znodes::draw(observations),
         Focus::MicroBatches { topic, file } => micro_batches::draw(view, topic, file, observations),
     }

@@ -14,6 +14,8 @@ use crate::job::Job;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientView {
     pub terminal: u8,
+    /// It is higher for a program that was started later.
+    pub process: u32,
     /// The tool's name.
     pub program: String,
     /// Its `--topic`.
@@ -104,6 +106,7 @@ pub(crate) fn of(world: &Machines, terminal: &Terminal) -> Option<ClientView> {
 
     Some(ClientView {
         terminal: terminal.id(),
+        process: terminal.process()?.0,
         program: name.to_owned(),
         topic: terminal.option("--topic"),
         group: terminal

@@ -26,7 +26,7 @@ use super::scaling::Scaling;
 use super::shell::Terminal;
 use super::streams::view::ApplicationView;
 use super::verdicts::{self, Verdicts};
-use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
+use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, ReplicaView, TopicView};
 use super::{Machines, clients};
 
 /// A response counts as withheld after this time, in virtual µs.
@@ -36,7 +36,7 @@ const WITHHELD_US: u64 = 1_000_000;
 /// partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Goal {
-    /// `log-end TOPIC RECORDS`: the topic's log end offsets add up to RECORDS.
+    /// `log-end TOPIC RECORDS`: the topic's log end offsets add up to at least RECORDS.
     LogEnd { topic: String, records: i64 },
     /// `partitions TOPIC COUNT`: the topic has COUNT partitions.
     Partitions { topic: String, count: usize },
@@ -87,7 +87,7 @@ pub enum Goal {
     Preferred { topic: String },
     /// `resent TOPIC COPIES`: a retried and acknowledged record is in the log COPIES times.
     Resent { topic: String, copies: usize },
-    /// `key-count TOPIC KEY RECORDS`: exactly RECORDS of the newest records have that key.
+    /// `key-count TOPIC KEY RECORDS`: exactly RECORDS records have that key.
     KeyCount {
         topic: String,
         key: String,
@@ -131,7 +131,7 @@ pub enum Goal {
 /// checked.
 #[derive(Debug)]
 pub struct Sight<'a> {
-    /// All topics but the internal ones.
+    /// All topics but the internal ones. Their leaders have all records, if a goal needs them.
     pub topics: &'a [TopicView],
     pub groups: &'a [GroupView],
     pub applications: &'a [ApplicationView],
@@ -160,7 +160,7 @@ impl Goal {
             Self::LogEnd {
                 topic: name,
                 records,
-            } => topic(name).is_some_and(|topic| end_offset_sum(topic) == *records),
+            } => topic(name).is_some_and(|topic| end_offset_sum(topic) >= *records),
             Self::Partitions { topic: name, count } => {
                 topic(name).is_some_and(|topic| topic.partitions.len() == *count)
             }
@@ -249,6 +249,7 @@ impl Goal {
                 records,
             } => topic(name).is_some_and(|topic| {
                 end_offset_sum(topic) > 0
+                    && !has_unread_records(topic)
                     && cells(topic)
                         .filter(|(_, cell)| cell.key.as_ref() == Some(key))
                         .count()
@@ -327,14 +328,54 @@ impl Goal {
                 .is_ok_and(|(goal, name, cause)| cause.has_led_to(&goal, name, sight)),
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
             Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
-                let first = |replicas: &[super::ReplicaView]| {
-                    replicas.first().map(|replica| replica.broker)
-                };
+                let first =
+                    |replicas: &[ReplicaView]| replicas.first().map(|replica| replica.broker);
                 topic
                     .partitions
                     .iter()
                     .all(|one| first(&one.replicas) == Some(one.leader))
             }),
+        }
+    }
+
+    /// Tells whether the cluster has gone past this goal, which does not hold, and cannot go back.
+    pub(crate) fn is_out_of_reach(&self, sight: &Sight<'_>) -> bool {
+        match self {
+            Self::Partitions { topic, count } => sight
+                .topic(topic)
+                .is_some_and(|topic| topic.partitions.len() > *count),
+            Self::FirstRead { topic, offset } => sight.topic(topic).is_some_and(|topic| {
+                let is_past = |log: &ReplicaView| log.log_start_offset > *offset;
+                let mut partitions = topic.partitions.iter();
+                partitions.all(|partition| partition.led().is_some_and(is_past))
+            }),
+            Self::KeyCount { topic, .. } => sight.topic(topic).is_some_and(has_unread_records),
+            Self::By(text) => {
+                Cause::split(text).is_ok_and(|(goal, ..)| goal.is_out_of_reach(sight))
+            }
+            _ => false,
+        }
+    }
+
+    /// Tells whether this goal is about the records in a log, and not only about its offsets.
+    pub(crate) fn needs_records(&self) -> bool {
+        match self {
+            Self::Reordered { .. }
+            | Self::KeyTogether { .. }
+            | Self::KeySplit { .. }
+            | Self::KeyCount { .. }
+            | Self::Lost { .. }
+            | Self::Kept { .. }
+            | Self::Resent { .. }
+            | Self::Withheld { .. }
+            | Self::Open { .. }
+            | Self::Transacted { .. }
+            | Self::ReadAborted { .. }
+            | Self::PassedAborted { .. }
+            | Self::Copied { .. } => true,
+            Self::By(text) => Cause::split(text).is_ok_and(|(goal, ..)| goal.needs_records()),
+            Self::Scaling(text) => matches!(text.parse(), Ok(InsideGoal::SameKey(_))),
+            _ => false,
         }
     }
 
@@ -523,8 +564,13 @@ fn lag(group: &GroupView, topics: &[TopicView]) -> i64 {
     lags.sum()
 }
 
-/// Yields the records that the playground displays for the topic's leader replicas, each with its
-/// partition index.
+/// Tells whether a log of the topic is too long for the goals to see all of it.
+fn has_unread_records(topic: &TopicView) -> bool {
+    let mut logs = topic.partitions.iter().filter_map(|one| one.led());
+    logs.any(|log| (log.log_start_offset + 1..=log.log_end_offset).contains(&log.cells_from))
+}
+
+/// Yields the records of the topic's leaders, each with its partition index.
 fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     let led = topic
         .partitions
@@ -533,7 +579,7 @@ fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
 }
 
-/// Returns the displayed records whose transaction has the outcome `fate`, each with its partition
+/// Returns the records whose transaction has the outcome `fate`, each with its partition
 /// index. Transaction markers are left out.
 fn cells_with_outcome(
     topic: Option<&TopicView>,

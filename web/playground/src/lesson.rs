@@ -48,6 +48,8 @@ pub struct Lesson {
     pub setup: Vec<String>,
     /// Conditions to reach, in order.
     pub goals: Vec<Goal>,
+    /// The goals that it had before a change, which its students' older links still name.
+    pub former_goals: Vec<Goal>,
     /// Conditions that must never hold.
     pub forbid: Vec<Goal>,
     /// Lines that reach the goals.
@@ -157,6 +159,7 @@ impl Lesson {
             seed: seed.ok_or("seed: it is to be a whole number from 0 on, without quotes")?,
             setup: strings(json, "setup")?,
             goals: goals("goals")?,
+            former_goals: goals("former_goals")?,
             forbid: goals("forbid")?,
             solution: Vec::new(),
             parts: Vec::new(),
@@ -449,6 +452,8 @@ pub struct ProgressView {
     pub done_us: Vec<u64>,
     /// The index of the forbidden condition that came true, and when.
     pub broken: Option<(usize, u64)>,
+    /// The next goal cannot be reached any more, unless something is undone.
+    pub is_stuck: bool,
     /// Lines that were typed until the last goal was reached.
     pub lines: usize,
 }
@@ -521,6 +526,12 @@ impl Progress {
         }
     }
 
+    /// Tells whether an open goal or a rule is about the records in a log.
+    pub(crate) fn needs_records(&self) -> bool {
+        let open = self.goals.iter().skip(self.reached.done_us.len());
+        open.chain(&self.forbid).any(Goal::needs_records)
+    }
+
     /// Tells whether it is time to check the lesson's goals again, and if so schedules the
     /// following check. Returns false once the lesson is over.
     pub(crate) fn is_due(&mut self, now_us: u64) -> bool {
@@ -584,6 +595,8 @@ impl Progress {
             self.reached.done_us.push(now_us);
             news = headline::of(goal, sight).or(news);
         }
+        let next = self.goals.get(self.reached.done_us.len());
+        self.reached.is_stuck = next.is_some_and(|goal| goal.is_out_of_reach(sight));
         news.into_iter()
             .for_each(|headline| watcher.announce(now_us, headline));
     }

@@ -71,7 +71,7 @@ use ottla_node::broker::cluster_view::is_internal;
 use ottla_node::trace::TraceEvent;
 use ottla_protocol::Uuid;
 use ottla_sim::{Network, World, WorldConfig};
-pub use recording::{Recorded, Recording, from_base64url, to_base64url};
+pub use recording::{Branches, Recorded, Recording, from_base64url, to_base64url};
 use serde::{Deserialize, Serialize};
 pub use session::Handover;
 pub use session::{Session, TimelineView};
@@ -294,7 +294,11 @@ impl Playground {
             Input::Learn { goals, forbid } => {
                 self.lesson_files = own_files::changed_paths(&self.files);
                 self.parts.expect(goals.iter().chain(&forbid));
-                self.progress = Some(Progress::new(goals, forbid));
+                let progress = self.progress.insert(Progress::new(goals, forbid));
+                // The picture and the server then see the same moves of `/controller`.
+                if progress.observations.focus == Some(observations::Focus::Znodes) {
+                    _ = self.world.open_zookeeper();
+                }
             }
         }
         self.watcher.look_at_brokers(&self.world);
@@ -444,7 +448,7 @@ impl Playground {
             progress.hear(&self.world, &traces);
             progress
                 .observations
-                .follow(&self.world, &self.files, &traces);
+                .follow(&self.world, &self.files, &self.terminals, &traces);
         }
         self.verdicts.hear(&traces);
         self.watcher.hear(&self.world, traces);
@@ -470,7 +474,10 @@ impl Playground {
             return;
         }
 
-        let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
+        let mut view = view::of_cluster(&self.world, |topic| !is_internal(topic));
+        if progress.needs_records() {
+            view::read_logs(&self.world, &mut view.topics);
+        }
         let sight = parts::Sight {
             world: &self.world,
             files: &self.files,

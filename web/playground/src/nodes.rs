@@ -109,7 +109,7 @@ fn add_separate_nodes<P: Program>(world: &mut World<MemoryStore, P>, brokers: u8
     let cluster_id = world.rng().uuid().to_string();
     let mut added = add(
         world,
-        controller_config(),
+        controller_config(Vec::new()),
         &cluster_id,
         FirstVoters::Standalone,
     );
@@ -266,12 +266,35 @@ pub(crate) fn start_by<P: Program>(
 
     if separate_controller(world).is_some() {
         move_data(world, &config)?;
+        share_topic_defaults(world, &config)?;
     }
     match world.host_mut(id) {
         Some(host) => host.config = Arc::new(config),
         None => return add_broker(world, config),
     }
     world.start_host(id)
+}
+
+/// Restarts the separate controller if the first broker has other defaults for new topics. The
+/// controller applies them, and a tutorial's `server.properties` is meant to configure both.
+fn share_topic_defaults<P: Program>(
+    world: &mut World<MemoryStore, P>,
+    broker: &BrokerConfig,
+) -> Result<(), String> {
+    let defaults = |node: &BrokerConfig| (node.num_partitions, node.default_replication_factor);
+    if let Some(controller) = world.host_mut(CONTROLLER)
+        && broker.node_id == 1
+        && defaults(broker) != defaults(&controller.config)
+    {
+        let (partitions, replicas) = defaults(broker);
+        controller.config = Arc::new(controller_config(vec![
+            ("num.partitions", partitions.to_string()),
+            ("default.replication.factor", replicas.to_string()),
+        ]));
+        world.crash_host(CONTROLLER);
+        world.start_host(CONTROLLER)?;
+    }
+    Ok(())
 }
 
 /// Returns the ports that a node tells its clients and the other nodes.
@@ -494,7 +517,7 @@ fn all_brokers_unfenced<P: Program>(world: &World<MemoryStore, P>) -> bool {
 }
 
 /// Configures the controller that is no broker. It answers ZooKeeper's clients too.
-fn controller_config() -> BrokerConfig {
+fn controller_config(more: Vec<(&'static str, String)>) -> BrokerConfig {
     let own = [
         ("node.id", CONTROLLER.to_string()),
         ("process.roles", "controller".to_owned()),
@@ -514,7 +537,10 @@ fn controller_config() -> BrokerConfig {
         ),
         ("ottla.zookeeper.4lw.commands.whitelist", "*".to_owned()),
     ];
-    generated_config("controller.properties", own.into())
+    generated_config(
+        "controller.properties",
+        own.into_iter().chain(more).collect(),
+    )
 }
 
 /// Configures a broker of the combined layout. It is a controller too if `controllers` has its id.

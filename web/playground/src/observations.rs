@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_client::Producer;
 use ottla_log::MemoryStore;
 use ottla_node::broker::cluster_view::is_internal;
 use ottla_node::trace::TraceEvent;
+use ottla_node::zookeeper::ControllerZnodes;
 use ottla_record::{Compressors, batches};
+use ottla_sim::ProcessId;
 use serde_json::Value;
 
 use crate::files::Files;
 use crate::goal::inside::InsideGoal;
+use crate::shell::Terminal;
 use crate::{Goal, Machines, nodes, view};
 
 /// The most entries that each list keeps. The oldest go first.
@@ -44,9 +48,18 @@ pub(crate) struct Observations {
     cached_end: i64,
     /// The records that the last power loss has taken.
     pub lost_offsets: std::ops::Range<i64>,
+    /// The size of the batches that consumers have fetched so far.
+    pub fetched_bytes: usize,
+    /// For each consumer, the offset after the last of those batches.
+    fetched_ends: SmallMap<ProcessId, i64>,
+    controller: ControllerZnodes,
+    /// The offset in the metadata log up to which `znodes` follow it.
+    metadata_offset: i64,
     pub znodes: Vec<Znode>,
     pub znode_changes: Vec<ZnodeChange>,
     pub checkpoint: Option<Checkpoint>,
+    /// The last Python program, and the checkpoint's offset when it was started.
+    pub start: Option<(ProcessId, i64)>,
     /// The offsets that the checkpoint has had since it last went back, each a batch's end.
     pub batch_ends: Vec<i64>,
     /// The count of the files' changes at the last look.
@@ -58,21 +71,23 @@ pub(crate) struct AppendedBatch {
     pub partition: i32,
     pub records: i64,
     pub bytes: usize,
-    /// Whether `batch.size` had no room for another record of the mean size.
+    /// Whether its producer found it full.
     pub is_full: bool,
 }
 
-/// A znode, with the fields of its data that a student looks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Znode {
     pub path: String,
+    /// The fields of its data that a student looks for.
     pub data: String,
+    /// All of its data.
+    pub text: String,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct ZnodeChange {
-    /// The offset in the metadata log up to which the change was caused.
-    pub offset: i64,
+    /// The records of the metadata log that have caused the change, and maybe others.
+    pub offsets: std::ops::RangeInclusive<i64>,
     pub path: String,
     /// `None` if the znode was removed.
     pub data: Option<String>,
@@ -115,11 +130,12 @@ impl Observations {
                 InsideGoal::Cached(topic, _)
                 | InsideGoal::CachedWhileDown(topic)
                 | InsideGoal::CacheLost(topic) => Some(Focus::PageCache(topic)),
-                InsideGoal::Znode { .. } => Some(Focus::Znodes),
+                InsideGoal::Znode { .. } | InsideGoal::ReadZnode(_) => Some(Focus::Znodes),
                 InsideGoal::Checkpoint { topic, file, .. } => {
                     Some(Focus::MicroBatches { topic, file })
                 }
-                InsideGoal::Serving(_)
+                InsideGoal::Topic(_)
+                | InsideGoal::Serving(_)
                 | InsideGoal::Printed(_)
                 | InsideGoal::Traced { .. }
                 | InsideGoal::SameKey(_) => None,
@@ -136,6 +152,7 @@ impl Observations {
         &mut self,
         world: &Machines,
         files: &Files,
+        terminals: &[Terminal],
         traces: &[(Instant, i32, TraceEvent)],
     ) {
         let Some(focus) = self.focus.take() else {
@@ -153,6 +170,7 @@ impl Observations {
                 if has_appended || nodes::brokers(world).any(|(_, host)| host.node().is_none()) {
                     self.follow_page_cache(world, topic);
                 }
+                self.follow_fetches(world, terminals, topic);
             }
             Focus::Znodes => {
                 if self.znodes.is_empty()
@@ -165,14 +183,13 @@ impl Observations {
                 if self.file_changes.replace(files.changes()) != Some(files.changes()) {
                     self.follow_checkpoint(files.read(file));
                 }
+                self.follow_start(world, files.read(file));
             }
         }
         self.focus = Some(focus);
     }
 
     fn follow_producer(&mut self, world: &Machines, topic: &str, event: &TraceEvent) {
-        /// The bytes of a batch before its first record.
-        const HEADER_BYTES: usize = 61;
         let TraceEvent::RecordsAppended {
             partition,
             base_offset,
@@ -188,10 +205,13 @@ impl Observations {
         }
 
         let records = last_offset - base_offset + 1;
-        let record_bytes =
-            bytes.saturating_sub(HEADER_BYTES) / usize::try_from(records).unwrap_or(1).max(1);
-        let is_full = newest_producer(world)
-            .is_some_and(|client| bytes + record_bytes > client.config().batch_size);
+        let mut held = producers(world).flat_map(Producer::held_batches);
+        let is_full = held.any(|batch| {
+            (batch.topic, batch.partition) == (&partition.topic, partition.partition)
+                && batch.is_in_flight
+                && batch.is_full
+                && i64::from(batch.builder.records_count()) == records
+        });
         keep(
             &mut self.batches,
             AppendedBatch {
@@ -217,11 +237,35 @@ impl Observations {
         self.cached_end = end;
     }
 
+    /// Adds up the batches from which a consumer has printed a record since the last call.
+    fn follow_fetches(&mut self, world: &Machines, terminals: &[Terminal], topic: &str) {
+        for reading in terminals.iter().flat_map(Terminal::readings) {
+            let from = self.fetched_ends.get(&reading.process).copied();
+            let read = reading.records.iter().filter(|(of, ..)| **of == *topic);
+            let mut new = read.map(|record| record.2).filter(|at| Some(*at) >= from);
+            if let Some(first) = new.next()
+                && let Some(log) = CachedLog::of(world, topic)
+            {
+                let last = new.next_back().unwrap_or(first);
+                let mut end = last + 1;
+                for CachedBatch { offsets, bytes, .. } in log.batches {
+                    if offsets.end > first && offsets.start <= last {
+                        self.fetched_bytes += bytes;
+                        end = offsets.end;
+                    }
+                }
+                self.fetched_ends.insert(reading.process, end);
+            }
+        }
+    }
+
     fn follow_znodes(&mut self, world: &Machines) {
         let Some(metadata) = view::newest(world) else {
             return;
         };
-        let all = ottla_node::zookeeper::znodes(metadata).into_iter();
+        self.controller = self.controller.after(metadata);
+        let seen = std::mem::replace(&mut self.metadata_offset, metadata.offset);
+        let all = ottla_node::zookeeper::znodes(metadata, self.controller).into_iter();
         let mut znodes: Vec<_> = all
             .filter_map(|(path, data)| Znode::shown(path, &data))
             .collect();
@@ -244,11 +288,22 @@ impl Observations {
             keep(
                 &mut self.znode_changes,
                 ZnodeChange {
-                    offset: metadata.offset,
+                    offsets: seen + 1..=metadata.offset,
                     path: znode.path.clone(),
                     data,
                 },
             );
+        }
+    }
+
+    fn follow_start(&mut self, world: &Machines, checkpoint: Option<&str>) {
+        let pythons = world
+            .programs()
+            .filter(|(_, one)| one.job.python().is_some());
+        let newest = pythons.map(|(process, _)| process).last();
+        if let Some(process) = newest.filter(|new| self.start.is_none_or(|(old, _)| old < *new)) {
+            let checkpoint = checkpoint.and_then(Checkpoint::parse).unwrap_or_default();
+            self.start = Some((process, checkpoint.offset));
         }
     }
 
@@ -278,10 +333,12 @@ fn keep<T>(list: &mut Vec<T>, entry: T) {
 
 /// Returns the client of the console producer that was started last.
 pub(crate) fn newest_producer(world: &Machines) -> Option<&Producer> {
-    world
-        .programs()
-        .filter_map(|(_, program)| program.job.tool()?.producer())
-        .last()
+    producers(world).last()
+}
+
+fn producers(world: &Machines) -> impl Iterator<Item = &Producer> {
+    let programs = world.programs();
+    programs.filter_map(|(_, program)| program.job.tool()?.producer())
 }
 
 /// Counts the words in the values of a topic's first partition.
@@ -304,21 +361,27 @@ pub(crate) fn count_words(world: &Machines, topic: &str) -> Option<BTreeMap<Stri
 
 impl Znode {
     /// Returns the znode if it is one of a broker, of the controller or of a user's partition.
-    fn shown(path: String, data: &[u8]) -> Option<Self> {
+    fn shown(path: String, text: &[u8]) -> Option<Self> {
         let fields: &[&str] = match path.split('/').collect::<Vec<_>>()[1..] {
             ["controller"] => &["brokerid"],
+            ["controller_epoch"] => &[],
             ["brokers", "ids", _] => &["host", "port"],
             ["brokers", "topics", topic, "partitions", _, "state"] if !is_internal(topic) => {
                 &["leader", "isr"]
             }
             _ => return None,
         };
-        let json = serde_json::from_slice::<Value>(data).ok()?;
+        let json = serde_json::from_slice::<Value>(text).ok()?;
         let fields = fields
             .iter()
             .filter_map(|name| Some(format!("{name}: {}", plain(json.get(name)?))));
+        let data = match &json {
+            Value::Object(_) => fields.collect::<Vec<_>>().join(", "),
+            number => plain(number),
+        };
         Some(Self {
-            data: fields.collect::<Vec<_>>().join(", "),
+            data,
+            text: String::from_utf8_lossy(text).into_owned(),
             path,
         })
     }

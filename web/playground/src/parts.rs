@@ -19,6 +19,7 @@ pub use self::host::{Host, Sight};
 pub use crate::files::{BYTES_MAX as FILES_BYTES_MAX, Files};
 use crate::job::Job;
 use crate::nodes::CONFIG;
+pub use crate::shell::{BIN, locate};
 use crate::{Goal, LineKind, LineView, View};
 
 /// The scripts in Kafka's `bin`, without `.sh`.
@@ -204,25 +205,28 @@ fn unavailable_command_exit(name: &str, is_simulated: bool) -> Exit {
     }
 }
 
-/// Adapts `view` for display while the playground downloads its Connect and SQL code. A terminal's
-/// final "not loaded" error becomes a "Loading" notice. Returns `None` if no terminal ends with
-/// that error.
+/// Adapts `view` for display while the playground downloads its Connect and SQL code. A terminal
+/// ends with a "Loading" notice at its first command that has missed them, since the rest will run
+/// again. Returns `None` if no terminal has such a command.
 pub fn while_loading(mut view: View) -> Option<View> {
     let has_missed =
-        |line: &mut LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
-    let terminal = view
-        .terminals
-        .iter_mut()
-        .find_map(|terminal| terminal.lines.pop_if(has_missed).map(|_| terminal))?;
+        |line: &LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
     let news = [
         (LineKind::Korean, "Connect와 SQL을 내려받는 중입니다…"),
         (LineKind::English, "Loading Connect and SQL…"),
     ];
-    terminal.lines.extend(news.map(|(kind, text)| LineView {
-        kind,
-        text: text.to_owned(),
-    }));
-    Some(view)
+    let mut is_loading = false;
+    for terminal in &mut view.terminals {
+        if let Some(at) = terminal.lines.iter().position(has_missed) {
+            is_loading = true;
+            terminal.lines.truncate(at);
+            terminal.lines.extend(news.map(|(kind, text)| LineView {
+                kind,
+                text: text.to_owned(),
+            }));
+        }
+    }
+    is_loading.then_some(view)
 }
 
 impl PartJob {
@@ -383,9 +387,8 @@ mod tests {
         assert_eq!(terminal.exit_code, Some(127));
 
         let mut loading = super::while_loading(session.view()).unwrap();
-        assert_eq!(
-            loading.terminals[0].lines.pop().unwrap().text,
-            "Loading Connect and SQL…"
-        );
+        let lines = &mut loading.terminals[0].lines;
+        assert_eq!(lines.pop().unwrap().text, "Loading Connect and SQL…");
+        assert!(lines.iter().all(|line| line.kind != crate::LineKind::Err));
     }
 }

@@ -208,10 +208,10 @@ impl Process {
     }
 
     /// Records that the interpreter has started this Python program and received its first `seen`
-    /// queued events, which are removed from the queue.
-    pub(crate) fn begin_turn(&mut self, seen: usize) {
-        self.command = None;
+    /// queued events, which are removed from the queue. Returns false at its first turn.
+    pub(crate) fn begin_turn(&mut self, seen: usize) -> bool {
         self.events.drain(..seen.min(self.events.len()));
+        self.command.take().is_none()
     }
 
     /// Opens connection `link` to `target`, or reports it as closed if the program already has

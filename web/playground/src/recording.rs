@@ -1,14 +1,13 @@
 //! [`Recording`]: a session as a text that fits into a link.
 
+mod branches;
 mod format;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde::{Deserialize, Serialize};
 
+pub use self::branches::Branches;
 use super::Input;
-
-/// The longest link that is read.
-const TEXT_MAX: usize = 1_000_000;
 
 /// One input of a recorded playground session, with the virtual time at which it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,12 +54,8 @@ pub fn to_base64url(bytes: &[u8]) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Decodes base64url. `None` if the text is invalid or too long for a link.
+/// Decodes base64url. `None` if the text is invalid.
 pub fn from_base64url(text: &str) -> Option<Vec<u8>> {
-    decode_base64url(Some(text).filter(|text| text.len() <= TEXT_MAX)?)
-}
-
-pub(crate) fn decode_base64url(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text).ok()
 }
 

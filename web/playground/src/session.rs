@@ -11,14 +11,17 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 pub use self::handover::Handover;
-use super::{Event, Input, Moment, MomentKind, NodeLayout, Playground, Recorded, Recording, View};
+use super::{
+    Branches, Event, Input, Moment, MomentKind, NodeLayout, Playground, Recorded, Recording, View,
+};
 
 /// The most checkpoints of a branch. Beyond it every second one is dropped.
 const CHECKPOINTS_MAX: usize = 64;
 /// The shortest interval between checkpoints, in virtual µs.
 const CHECKPOINT_US: u64 = 1_000_000;
-/// Branches that are kept beside the one that goes on; the oldest goes first.
-const BRANCHES_MAX: usize = 3;
+/// The newest other branches that keep their checkpoints. An older one is replayed when it is
+/// chosen.
+const NEAR_BRANCHES_MAX: usize = 3;
 /// Moments that a branch keeps; the oldest go first.
 const MOMENTS_MAX: usize = 300;
 
@@ -127,29 +130,31 @@ impl Session {
         session
     }
 
-    /// Encodes the session's recorded inputs for a shareable URL. The history up to now comes
-    /// first. Each alternative history left by a rewind follows as `.FORK.RECORDING`, where `FORK`
-    /// is the time in µs at which it diverged. Inputs that a rewind has put in the future count as
-    /// one such history.
+    /// Encodes the session for a link, which opens at the current time. What a rewind has put in
+    /// the future becomes another branch.
     pub fn link(&mut self) -> String {
-        let mut text = self.record().to_text();
-        let ahead =
-            (self.position < self.branch.inputs.len()).then_some((self.now_us(), &self.branch));
-        for (forked_us, branch) in self
-            .others
-            .iter()
-            .map(|other| (other.forked_us, other))
-            .chain(ahead)
-        {
-            let recording = Recording {
-                seed: self.seed,
-                inputs: branch.inputs.clone(),
-                at_us: branch.ends_us,
-                hash: None,
-            };
-            text.push_str(&format!(".{forked_us}.{}", recording.to_text()));
+        let current = self.record();
+        let mut others = self.other_branches();
+        if self.now_us() < self.ends_us() {
+            others.push((self.now_us(), self.inputs()));
         }
-        text
+        Branches { current, others }.to_text()
+    }
+
+    /// Returns the inputs of all branches.
+    pub fn branches(&self) -> Branches {
+        Branches {
+            current: self.inputs(),
+            others: self.other_branches(),
+        }
+    }
+
+    /// Returns the inputs of the branches that were left, each with the time of its fork.
+    pub fn other_branches(&self) -> Vec<(u64, Recording)> {
+        let others = self.others.iter();
+        others
+            .map(|other| (other.forked_us, other.recording(self.seed)))
+            .collect()
     }
 
     /// Lists the visitor's files that sharing a [`link`](Self::link) to this session would reveal.
@@ -175,22 +180,21 @@ impl Session {
     /// Decodes a session from the URL text that `link` produces, positioned at its start; `None` if
     /// it is invalid. Other branches are replayed only when chosen.
     pub fn from_link(text: &str) -> Option<Self> {
-        let mut parts = text.split('.');
-        let mut session = Self::replay(Recording::from_text(parts.next()?)?);
-        while let Some(fork) = parts.next()
-            && session.others.len() <= BRANCHES_MAX
-        {
-            let Recording { inputs, at_us, .. } = Recording::from_text(parts.next()?)?;
-            let forked_us = fork.parse().ok()?;
-            let ends_us = at_us.max(session.now_us());
+        Branches::from_text(text).map(Self::from_branches)
+    }
+
+    fn from_branches(Branches { current, others }: Branches) -> Self {
+        let mut session = Self::replay(current);
+        for (forked_us, Recording { inputs, at_us, .. }) in others {
             session.others.push(Branch {
                 inputs,
+                moments: Vec::new(),
+                checkpoints: session.branch.checkpoints.clone(),
                 forked_us,
-                ends_us,
-                ..session.branch.clone()
+                ends_us: at_us.max(session.now_us()),
             });
         }
-        Some(session)
+        session
     }
 
     /// Predicts the virtual time, in µs, at which a partition's leader next changes, by running a
@@ -213,12 +217,7 @@ impl Session {
     /// Returns a recording of all inputs on the session's current timeline. After a rewind, that
     /// includes the inputs that lie in the future.
     pub fn inputs(&self) -> Recording {
-        Recording {
-            seed: self.seed,
-            inputs: self.branch.inputs.clone(),
-            at_us: self.ends_us(),
-            hash: None,
-        }
+        self.branch.recording(self.seed)
     }
 
     /// Returns how many of the recorded [`Session::inputs`] have been applied so far.
@@ -345,7 +344,7 @@ impl Session {
     /// Discards the session's recorded future after a rewind, so that new input continues from the
     /// current time. If that future had any inputs or notable events, it is first saved as another
     /// branch.
-    fn fork(&mut self) {
+    pub fn fork(&mut self) {
         let now_us = self.now_us();
         if now_us >= self.branch.ends_us {
             return;
@@ -353,13 +352,13 @@ impl Session {
 
         let has_more = |moment: &Moment| moment.at_us > now_us;
         if self.position < self.branch.inputs.len() || self.branch.moments.iter().any(has_more) {
-            if self.others.len() >= BRANCHES_MAX {
-                self.others.remove(0);
-            }
             self.others.push(Branch {
                 forked_us: now_us,
                 ..self.branch.clone()
             });
+            for far in self.others.iter_mut().rev().skip(NEAR_BRANCHES_MAX) {
+                far.checkpoints.truncate(1);
+            }
         }
 
         self.branch.inputs.truncate(self.position);
@@ -546,6 +545,17 @@ impl Session {
             position: self.position,
             playground,
         });
+    }
+}
+
+impl Branch {
+    fn recording(&self, seed: u64) -> Recording {
+        Recording {
+            seed,
+            inputs: self.inputs.clone(),
+            at_us: self.ends_us,
+            hash: None,
+        }
     }
 }
 

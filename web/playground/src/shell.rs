@@ -42,12 +42,13 @@ use ottla_tools::{
     ZOOKEEPER_SHELL,
 };
 
-pub(crate) use self::commands::is_plain;
+pub(crate) use self::commands::{is_own_script, is_plain};
 use self::expansion::Variables;
 pub(crate) use self::help::HelpLine;
 use self::options::Options;
 pub(crate) use self::pasted::without_prompt;
 use self::pasted::{Feeding, Line, Origin};
+pub use self::paths::locate;
 pub(crate) use self::paths::{absolute, below};
 use self::pipes::{Pending, Pipe};
 pub(crate) use self::processes::client_process;
@@ -70,8 +71,8 @@ const AHEAD_MAX: usize = 100;
 const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Programs of a terminal that are remembered.
 const PROGRAMS_MAX: usize = 12;
-/// Where Kafka is installed on every machine.
-const BIN: &str = "/opt/kafka/bin";
+/// The directory of Kafka's scripts, in which a terminal begins.
+pub const BIN: &str = "/opt/kafka/bin";
 /// The most records that a producer queues, since every checkpoint copies them.
 const WAITING_MAX: usize = 5_000;
 
@@ -143,6 +144,8 @@ pub struct Terminal {
     unfinished: Option<String>,
     /// The broker whose shutdown the running command waits for.
     stopping: Option<i32>,
+    /// The running command starts a Connect worker in the background.
+    starts_daemon: bool,
     /// The arguments of its last tool.
     arguments: Vec<String>,
     /// The topic that its program has named, until the playground has noted it.
@@ -184,6 +187,7 @@ impl Terminal {
             pending: VecDeque::new(),
             unfinished: None,
             stopping: None,
+            starts_daemon: false,
             arguments: Vec::new(),
             named_topic: None,
             is_closed: false,
@@ -194,6 +198,10 @@ impl Terminal {
 
     pub fn id(&self) -> u8 {
         self.id
+    }
+
+    pub(crate) fn directory(&self) -> &str {
+        &self.directory
     }
 
     /// Returns the lines on the screen, the oldest first.
@@ -612,6 +620,7 @@ impl Terminal {
         let id = world.spawn(program);
         self.arguments = arguments.to_vec();
         self.stopping = None;
+        self.starts_daemon = false;
         self.feeding = Feeding::NotBegun;
         self.named_topic = self.option("--topic");
         if self.ran.len() == PROGRAMS_MAX {
@@ -719,6 +728,8 @@ impl Terminal {
         world.reap(id);
         self.exit_code = Some(code);
         self.close(files);
-        self.running.take().map(|(_, name)| (name, code))
+        let (_, name) = self.running.take()?;
+        self.await_daemon(world);
+        Some((name, code))
     }
 }

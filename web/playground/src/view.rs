@@ -37,6 +37,8 @@ use crate::job::Job;
 const FLIGHTS_MAX: usize = 200;
 /// Cells of a partition that are shown at most.
 pub(crate) const CELLS_MAX: i64 = 24;
+/// The offsets at a partition's end that a lesson's goals look at. Each look reads them all.
+const JUDGED_MAX: i64 = 10_000;
 /// Letters of a value that are shown at most.
 const VALUE_MAX: usize = 80;
 /// Bytes of a partition's end that are read to find its last cells.
@@ -250,6 +252,8 @@ pub struct OffsetView {
 pub struct TerminalView {
     pub id: u8,
     pub prompt: String,
+    /// The working directory.
+    pub directory: String,
     /// The name of the running program.
     pub running: Option<String>,
     pub lines: Vec<LineView>,
@@ -515,6 +519,7 @@ fn view_terminal(world: &Machines, terminal: &Terminal) -> TerminalView {
     TerminalView {
         id: terminal.id(),
         prompt: terminal.prompt(world),
+        directory: terminal.directory().to_owned(),
         running: terminal.running().map(str::to_owned),
         lines: terminal.lines().cloned().collect(),
         exit_code: terminal.exit_code(),
@@ -559,7 +564,7 @@ fn view_replica(world: &Machines, topic: &TopicImage, index: i32, broker: i32) -
             log_end_offset: log.log_end_offset(),
             last_stable_offset: log.last_stable_offset(),
             cells_from: first_cell_offset(partition),
-            cells: cells(partition, store).unwrap_or_default(),
+            cells: cells(partition, store, first_cell_offset(partition)).unwrap_or_default(),
         }
     });
 
@@ -765,11 +770,37 @@ pub(crate) fn find_replica<'a>(
         .map(|partition| (partition, &host.store))
 }
 
-/// Reads the newest records of a partition, which the page draws as the cells of its log.
-fn cells(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<CellView>> {
+/// Gives each partition's leader in `topics` the records of its log, in place of the drawn ones.
+pub(crate) fn read_logs(world: &Machines, topics: &mut [TopicView]) {
+    for topic in topics {
+        let Some(image) = newest(world).and_then(|newest| newest.image.topic(&topic.name)) else {
+            continue;
+        };
+        for partition in &mut topic.partitions {
+            let led = partition.led().map(|replica| replica.broker);
+            let mut replicas = partition.replicas.iter_mut();
+            if let Some(replica) = replicas.find(|replica| Some(replica.broker) == led)
+                && replica.cells_from > replica.log_start_offset
+                && let Some((log, store)) =
+                    find_replica(world, image, partition.index, replica.broker)
+                && let from = (replica.log_end_offset - JUDGED_MAX).max(replica.log_start_offset)
+                && let Some(cells) = cells(log, store, from)
+            {
+                (replica.cells_from, replica.cells) = (from, cells);
+            }
+        }
+    }
+}
+
+/// Reads a partition's records from the offset `from` on.
+fn cells(
+    partition: &Partition<MemoryStore>,
+    store: &MemoryStore,
+    from: i64,
+) -> Option<Vec<CellView>> {
     let mut cells = Vec::new();
-    for bytes in tail(partition, store)? {
-        read_cells(&bytes, first_cell_offset(partition), &mut cells);
+    for bytes in read_from(partition, store, from)? {
+        read_cells(&bytes, from, &mut cells);
     }
     Some(cells)
 }
@@ -777,10 +808,17 @@ fn cells(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<
 /// Reads the batches that hold a partition's newest records, for display. Returns `None` if the log
 /// cannot be read.
 pub(crate) fn tail(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<Bytes>> {
+    read_from(partition, store, first_cell_offset(partition))
+}
+
+fn read_from(
+    partition: &Partition<MemoryStore>,
+    store: &MemoryStore,
+    mut next: i64,
+) -> Option<Vec<Bytes>> {
     // A read changes the log's state, so it works on clones, which share their data.
     let mut log = partition.log().clone();
     let mut store = store.clone();
-    let mut next = first_cell_offset(partition);
     let mut reads = Vec::new();
     while next < log.log_end_offset() {
         let read = log

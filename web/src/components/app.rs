@@ -10,8 +10,10 @@ mod stage;
 mod terminals;
 mod transport;
 mod welcome;
+mod work;
 mod world;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use web_sys::File;
@@ -28,9 +30,10 @@ use crate::i18n::{Text, shared};
 use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media, window};
 use crate::infra::frame::now_ms;
 use crate::infra::resize::Watch;
-use crate::infra::store::{self, Store};
+use crate::infra::store::Store;
+use crate::infra::work::Work;
 use crate::infra::worker::{Arrival, Engine};
-use crate::infra::{document, files, keys, work};
+use crate::infra::{document, files, keys};
 use crate::layout::Room;
 use crate::lessons::Step;
 use crate::link::{Command, Tempo};
@@ -41,11 +44,11 @@ use crate::playground::own_files::FileRequest;
 use crate::playground::parts::{Board, Boards};
 use crate::playground::{
     Annotations, Course, Detail, EdgeView, FlightView, GroupPast, Guide, HistoryView, Input,
-    Lesson, Recording, Subject, TimelineView, View,
+    Lesson, Subject, TimelineView, View,
 };
 use crate::setups::Setup;
 
-const PROMPT: &str = ".terminal.active .entry input";
+const PROMPT: &str = ".terminal.active .entry textarea";
 /// The lesson menu, which exists only in presentation mode.
 const LESSON_MENU: &str = ".choose";
 const PHONE: &str = "(max-width: 820px)";
@@ -136,7 +139,8 @@ pub enum Msg {
     Settings(Settings),
     Pane(Pane),
     Tab(Tab),
-    Typed(String),
+    /// Puts a line into the terminal of a program that waits for one.
+    Line(String),
     /// Puts a line at the prompt of an idle terminal.
     Command(String),
     /// Puts a lesson's example into a terminal, where the student may change it.
@@ -173,10 +177,20 @@ pub enum Msg {
     Restart,
     /// Replays a recording up to just before the engine's crash.
     Rewind(String),
-    /// A lesson is opened, or begun anew; 0 is none.
+    /// A lesson is opened; 0 is none.
     Lesson(u8),
-    /// A world begins in which these lines were typed.
+    /// A scenario is opened.
     Setup(Setup),
+    /// The work on the open lesson or scenario is deleted, and it begins anew.
+    StartOver,
+    /// The browser has gone to another address of this page.
+    Navigated,
+    /// The saved work of the world with this serial number.
+    Found(u32, Option<Work>),
+    /// It is time to save the work.
+    Save,
+    /// Whether the browser has stored the work.
+    Saved(bool),
     /// The visitor has opened a file with a lesson or with saved progress.
     File(File),
     FileText(Option<String>),
@@ -188,7 +202,7 @@ pub enum Msg {
 /// one would make its component draw again.
 #[derive(Clone, Debug)]
 struct Callbacks {
-    on_type: Callback<String>,
+    on_line: Callback<String>,
     on_command: Callback<String>,
     on_run: Callback<String>,
     on_select: Callback<Option<Subject>>,
@@ -223,20 +237,19 @@ pub struct App {
     timeline: Rc<TimelineView>,
     /// The recording to replay: a link's, or after a crash one with the instant to stop at.
     recording: Option<(String, Option<u64>)>,
-    /// All inputs so far, for a replay after a crash of the engine.
-    kept: Option<Recording>,
+    /// All inputs so far. It is shared with the listener that saves it when the page goes.
+    work: Rc<RefCell<Work>>,
+    saving: work::Saving,
     /// The recording is the work from before a reload, and the clock goes on at its end.
     resumes: bool,
-    /// No input of the world came from a link or from a lesson's file that the visitor opened.
-    is_trusted: bool,
+    /// From this instant on the world is the visitor's doing, so a solution is her own.
+    own_from_us: u64,
     has_copied: bool,
     lesson: Option<Rc<Lesson>>,
     /// The file of the lesson that was asked for last.
     lesson_file: String,
     guide: Guide,
     course: Course,
-    /// The virtual time at which the work was last saved.
-    saved_us: u64,
     /// Lessons that this browser has seen solved.
     solved: Vec<u8>,
     sidebar: Leaf,
@@ -300,18 +313,7 @@ impl Component for App {
     type Properties = ();
 
     fn create(ctx: &Context<Self>) -> Self {
-        let mut settings = Settings::read();
-        let (recording, own_lesson) = address::brought();
-        if own_lesson.is_some() {
-            settings.lesson = OWN_LESSON;
-        }
-
-        let subject = world::subject_of_work(&settings, settings.lesson, own_lesson.as_deref());
-        let work = work::read(settings.lesson, subject.as_deref()).filter(|work| !work.is_empty());
-        let resumes = recording.is_none() && !settings.is_attached && work.is_some();
-        let recording = if resumes { work } else { recording };
-        settings.reruns &= !resumes;
-        settings.apply(settings.lang.text(shared::TITLE));
+        let settings = Settings::read();
 
         // Nothing is known of a real cluster before its first response.
         let view = if settings.is_attached {
@@ -330,10 +332,27 @@ impl Component for App {
             Msg::Key((key, is_alone))
         }));
 
-        store::listen(link.callback(|()| Msg::StorageChanged));
+        for (event, message) in [
+            ("storage", Msg::StorageChanged),
+            ("popstate", Msg::Navigated),
+        ] {
+            let link = link.clone();
+            address::listen(&[event], move || link.send_message(message.clone()));
+        }
+
+        // A busy page would handle a message too late.
+        let work = Rc::new(RefCell::new(Work::new(false)));
+        let leaving = Rc::clone(&work);
+        address::listen(
+            &["beforeunload", "pagehide", "visibilitychange"],
+            move || {
+                drop(leaving.borrow_mut().write());
+            },
+        );
+
         let mut app = Self {
             calls: Callbacks {
-                on_type: link.callback(Msg::Typed),
+                on_line: link.callback(Msg::Line),
                 on_command: link.callback(Msg::Command),
                 on_run: link.callback(Msg::Run),
                 on_select: link.callback(Msg::Select),
@@ -345,11 +364,7 @@ impl Component for App {
                 on_edit: link.callback(Msg::Edit),
             },
             settings,
-            pane: match (settings.lesson, settings.tab) {
-                (0, tab) if tab == Tab::home(0, settings.setup) => Pane::Stage,
-                (0, _) => Pane::More,
-                _ => Pane::Steps,
-            },
+            pane: Pane::Stage,
             state: State::Running,
             engine: None,
             view: Rc::new(view),
@@ -361,21 +376,21 @@ impl Component for App {
             edges: Rc::default(),
             now_us: 0,
             timeline: Rc::default(),
-            recording: recording.map(|recording| (recording, None)),
-            kept: None,
-            resumes,
-            is_trusted: resumes && work::is_trusted(),
+            recording: None,
+            work,
+            saving: work::Saving::default(),
+            resumes: false,
+            own_from_us: 0,
             has_copied: false,
             lesson: None,
             lesson_file: String::new(),
             guide: Guide::default(),
             course: crate::lessons::built_in().clone(),
-            saved_us: 0,
-            solved: address::solved(),
+            solved: Vec::new(),
             sidebar: Leaf::default(),
             help: Help::default(),
             quiz: Quiz::default(),
-            own_lesson,
+            own_lesson: None,
             offered: None,
             no_lesson: None,
             is_link_refused: false,
@@ -414,8 +429,9 @@ impl Component for App {
             room_watch: None,
         };
 
+        address::merge_solved(&mut app.solved);
         app.start(ctx);
-        app.begin(ctx);
+        app.open_address(ctx, settings);
         ctx.link()
             .send_future(async move { Msg::Course(files::course(settings.lesson).await) });
         app
@@ -424,14 +440,20 @@ impl Component for App {
     fn update(&mut self, ctx: &Context<Self>, msg: Msg) -> bool {
         let is_from_user = !matches!(
             msg,
-            Msg::Arrived(_) | Msg::Drawn(_) | Msg::Due | Msg::Room(..) | Msg::Course(_)
+            Msg::Arrived(_)
+                | Msg::Drawn(_)
+                | Msg::Due
+                | Msg::Room(..)
+                | Msg::Course(_)
+                | Msg::Save
+                | Msg::Saved(_)
         );
         if is_from_user {
             self.rest.disturb(now_ms());
             self.is_quiet = false;
             self.is_link_refused &= !matches!(
                 msg,
-                Msg::Input(_) | Msg::Run(_) | Msg::Lesson(_) | Msg::Setup(_)
+                Msg::Input(_) | Msg::Run(_) | Msg::Lesson(_) | Msg::Setup(_) | Msg::Navigated
             );
         }
 
@@ -457,7 +479,10 @@ impl Component for App {
             Msg::ShowAll => self.room.shows_all ^= true,
             Msg::ShowDetails => self.shows_details = Some(!self.shows_replication_details()),
             Msg::Edit(edit) => self.edit(edit),
-            Msg::StorageChanged => self.refresh_files(),
+            Msg::StorageChanged => {
+                address::merge_solved(&mut self.solved);
+                self.refresh_files();
+            }
             Msg::Files(request) => self.send_file_request(&request),
             Msg::DismissFileNotice => self.editing.notice = None,
             Msg::Leaf(sidebar) => self.sidebar = sidebar,
@@ -530,7 +555,10 @@ impl Component for App {
                     .find(is_shown);
                 self.active = first.unwrap_or(self.active);
             }
-            Msg::Typed(text) => self.type_in(text, false),
+            Msg::Line(text) => {
+                self.activate_program();
+                self.type_in(text, false);
+            }
             Msg::Active(terminal) => {
                 let changed = self.active != terminal || self.minimized.contains(&terminal);
                 self.activate(terminal);
@@ -583,7 +611,7 @@ impl Component for App {
                 self.settings.apply(self.text(shared::TITLE));
                 self.send(&Command::Record);
             }
-            Msg::Copied(has_copied) => self.has_copied = has_copied,
+            Msg::Copied(has_copied) => self.note_copy(has_copied),
             Msg::Speed(exponent) => {
                 self.exponent = exponent;
                 self.send(&Command::Speed(pace::speed(exponent)));
@@ -607,22 +635,33 @@ impl Component for App {
                 }
             }
             Msg::Restart => {
-                self.recording = None;
                 self.start(ctx);
-                self.begin(ctx);
+                self.start_over(ctx);
             }
-            Msg::Lesson(0) if self.settings.lesson == 0 => {}
+            Msg::StartOver => self.start_over(ctx),
+            Msg::Lesson(number) if number == self.settings.lesson && self.no_lesson.is_none() => {}
             Msg::Lesson(number) => {
-                if number != OWN_LESSON {
-                    self.own_lesson = None;
-                }
-                self.open(ctx, number);
+                let file = self.own_lesson.clone().filter(|_| number == OWN_LESSON);
+                self.open(ctx, number, self.settings.setup, file);
             }
-            Msg::Setup(setup) => {
-                self.own_lesson = None;
-                self.settings.setup = setup;
-                self.open(ctx, 0);
+            Msg::Setup(setup) => self.open(ctx, 0, setup, None),
+            Msg::Navigated => {
+                // The language and the colours are the visitor's, and not a step of her way.
+                let settings = Settings {
+                    lang: self.settings.lang,
+                    theme: self.settings.theme,
+                    is_presented: self.settings.is_presented,
+                    ..Settings::read()
+                };
+                self.open_address(ctx, settings);
             }
+            Msg::Found(serial, work) => self.resume(ctx, serial, work),
+            Msg::Save => {
+                self.saving.is_due = false;
+                self.save();
+                return false;
+            }
+            Msg::Saved(is_stored) => return self.note_save(is_stored),
             // A real cluster has no lessons.
             Msg::File(_) if self.settings.is_attached => {}
             Msg::File(file) => ctx
@@ -638,8 +677,7 @@ impl Component for App {
                     }
                     None => {
                         self.offered = Some(text.clone());
-                        self.send_file_request(&FileRequest::Trust(false));
-                        self.send_lesson(text, false);
+                        self.send_lesson(text, true);
                     }
                 }
             }
@@ -649,6 +687,7 @@ impl Component for App {
             }
             Msg::Rewind(recording) => {
                 self.recording = Some((recording, Some(self.now_us)));
+                self.resumes = false;
                 self.start(ctx);
                 self.begin(ctx);
             }

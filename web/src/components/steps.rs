@@ -6,11 +6,13 @@ use yew::prelude::*;
 use super::parts::{choice, element, types, words};
 use crate::i18n::{Lang, Text, shared, t};
 
-/// The properties of the getting-started guide, whose buttons type commands through `on_type`.
+/// The properties of the getting-started guide.
 #[derive(Debug, Properties, PartialEq)]
 pub struct FirstStepsProps {
     pub lang: Lang,
-    pub on_type: Callback<String>,
+    pub on_command: Callback<String>,
+    /// Types a record for a running producer.
+    pub on_line: Callback<String>,
 }
 
 pub const CREATE_TOPIC: &str = "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 1 --partitions 3 --topic exam-topic";
@@ -82,7 +84,17 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
             "script",
             commands
                 .iter()
-                .map(|command| types(command, &props.on_type))
+                .map(|command| {
+                    let is_record = lines.contains(command);
+                    types(
+                        command,
+                        if is_record {
+                            &props.on_line
+                        } else {
+                            &props.on_command
+                        },
+                    )
+                })
                 .collect(),
         );
         parts.extend([

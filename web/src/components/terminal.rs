@@ -1,10 +1,11 @@
-//! Terminals: a log of whole lines and a native input, in which Hangul is composed as everywhere
-//! else.
+//! Terminals: a log of whole lines and a native text field, in which Hangul is composed as
+//! everywhere else.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use wasm_bindgen::JsCast;
-use web_sys::{ClipboardEvent, Element, HtmlInputElement};
+use web_sys::{ClipboardEvent, Element, HtmlTextAreaElement};
 use yew::prelude::*;
 
 use super::parts::{button, command, element, words};
@@ -31,6 +32,8 @@ pub struct Typed {
     pub serial: u64,
     pub terminal: u8,
     pub text: AttrValue,
+    /// The bytes of `text` that the student must change.
+    pub selected: Option<Range<usize>>,
 }
 
 /// The properties of the UI component that shows one playground terminal.
@@ -74,7 +77,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
         move |typed| {
             if let Some(typed) = typed {
                 line.set(typed.text.to_string());
-                focus_at_end(&field, &typed.text);
+                fill(&field, &typed.text, typed.selected.clone());
             }
         }
     });
@@ -103,8 +106,14 @@ pub fn Terminal(props: &TerminalProps) -> Html {
         }
     };
 
+    // A line that a button has typed waits for Enter.
+    let is_ready = props
+        .typed
+        .as_ref()
+        .is_some_and(|typed| !typed.text.is_empty() && *typed.text == **line);
     let keys = KeyHandlers {
         id,
+        is_ready,
         field,
         line: line.clone(),
         held: held.clone(),
@@ -119,18 +128,11 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     };
 
     let oninput = {
-        let line = line.clone();
-        let choices = choices.clone();
+        let keys = keys.clone();
         let is_composing = is_composing.clone();
         Callback::from(move |event: InputEvent| {
-            if let Some(input) = event
-                .target()
-                .and_then(|target| target.dyn_into::<HtmlInputElement>().ok())
-            {
-                line.set(input.value());
-                choices.set(Vec::new());
-                is_composing.set(event.is_composing());
-            }
+            keys.changed(event.target_unchecked_into::<HtmlTextAreaElement>().value());
+            is_composing.set(event.is_composing());
         })
     };
 
@@ -159,20 +161,18 @@ pub fn Terminal(props: &TerminalProps) -> Html {
         })
     };
 
-    // A line that a button has typed waits for Enter.
-    let is_ready = props
-        .typed
-        .as_ref()
-        .is_some_and(|typed| !typed.text.is_empty() && *typed.text == **line);
     let placeholder = terminal
         .running
         .is_none()
         .then(|| lang.pick("여기에 명령을 입력합니다", "Type a command here"));
     let onfocus = props.on_active.reform(move |_: FocusEvent| id);
     let input = html! {
-        <input ref={keys.field.clone()} type="text" value={(*line).clone()} disabled={!props.is_running}
-            {onkeydown} {onkeyup} {oninput} {onpaste} {onfocus} {placeholder} aria-label={lang.terminal(id)}
-            autocomplete="off" autocapitalize="off" autocorrect="off" spellcheck="false" enterkeyhint="send" />
+        // The hidden copy of the text gives the field its height.
+        <span class="field" data-text={(*line).clone()}>
+            <textarea ref={keys.field.clone()} rows="1" value={(*line).clone()} disabled={!props.is_running}
+                {onkeydown} {onkeyup} {oninput} {onpaste} {onfocus} {placeholder} aria-label={lang.terminal(id)}
+                autocomplete="off" autocapitalize="off" autocorrect="off" spellcheck="false" enterkeyhint="send" />
+        </span>
     };
 
     let note = match if *is_composing {
@@ -334,6 +334,8 @@ fn split_prompt(text: &str) -> (&str, &str) {
 #[derive(Clone)]
 struct KeyHandlers {
     id: u8,
+    /// The line is as a button has typed it, so the visitor has not made its selection.
+    is_ready: bool,
     field: NodeRef,
     line: UseStateHandle<String>,
     /// Pasted lines that wait above the input, each with its line break, until Enter sends them.
@@ -388,6 +390,20 @@ impl KeyHandlers {
         }
     }
 
+    /// Takes the field's new `text`. A phone's Enter may come only as a line break in it.
+    fn changed(&self, text: String) {
+        match text.matches('\n').count() {
+            0 => {
+                self.line.set(text);
+                self.choices.set(Vec::new());
+            }
+            1 if text.replace('\n', "") == **self.line => {
+                self.send(format!("{}{}", *self.held, *self.line));
+            }
+            _ => self.set(self.value()),
+        }
+    }
+
     /// Creates the click handler of an on-screen keyboard button. It runs `act`, and keeps the
     /// focus in the terminal's input.
     fn on(&self, act: fn(&KeyHandlers)) -> Callback<MouseEvent> {
@@ -401,7 +417,7 @@ impl KeyHandlers {
 
     /// Moves the keyboard focus to the terminal's input field.
     fn focus(&self) {
-        if let Some(input) = self.field.cast::<HtmlInputElement>() {
+        if let Some(input) = self.field.cast::<HtmlTextAreaElement>() {
             let _ = input.focus();
         }
     }
@@ -409,7 +425,7 @@ impl KeyHandlers {
     /// Returns all input that has not been submitted: the earlier lines of a multi-line input, then
     /// the line being edited.
     fn value(&self) -> String {
-        let input = self.field.cast::<HtmlInputElement>();
+        let input = self.field.cast::<HtmlTextAreaElement>();
         (*self.held).clone() + &input.map_or_else(|| (*self.line).clone(), |input| input.value())
     }
 
@@ -417,7 +433,7 @@ impl KeyHandlers {
     /// Earlier lines are held, and are submitted together with it.
     fn set(&self, mut text: String) {
         let line = text.split_off(text.rfind('\n').map_or(0, |at| at + 1));
-        focus_at_end(&self.field, &line);
+        fill(&self.field, &line, None);
         self.choices.set(Vec::new());
         self.held.set(text);
         self.line.set(line);
@@ -510,10 +526,13 @@ impl KeyHandlers {
 
     /// Tells whether any text is selected, in which case Ctrl-C copies it instead of interrupting.
     fn is_selecting(&self) -> bool {
-        let in_field = self.field.cast::<HtmlInputElement>().is_some_and(|input| {
-            input.selection_start().ok().flatten() != input.selection_end().ok().flatten()
-        });
-        in_field
+        let in_field = self
+            .field
+            .cast::<HtmlTextAreaElement>()
+            .is_some_and(|input| {
+                input.selection_start().ok().flatten() != input.selection_end().ok().flatten()
+            });
+        (in_field && !self.is_ready)
             || window()
                 .get_selection()
                 .ok()
@@ -533,13 +552,13 @@ fn key_of(event: &KeyboardEvent) -> String {
     }
 }
 
-/// Sets an input field's text, and focuses the field with the caret at the end.
-fn focus_at_end(field: &NodeRef, text: &str) {
-    if let Some(input) = field.cast::<HtmlInputElement>() {
+/// Sets the field's text and focuses it, with these bytes selected or else the caret at the end.
+fn fill(field: &NodeRef, text: &str, selected: Option<Range<usize>>) {
+    if let Some(input) = field.cast::<HtmlTextAreaElement>() {
         input.set_value(text);
         let _ = input.focus();
-        let end = text.encode_utf16().count() as u32;
-        let _ = input.set_selection_range(end, end);
-        input.set_scroll_left(input.scroll_width());
+        let Range { start, end } = selected.unwrap_or(text.len()..text.len());
+        let [start, end] = [start, end].map(|at| text[..at].encode_utf16().count() as u32);
+        let _ = input.set_selection_range(start, end);
     }
 }

@@ -1,7 +1,7 @@
 //! The address, and the settings that are remembered. `docs/reference/playground.md` lists its
 //! parameters; behind them stands `#RECORDING~LESSON`.
 
-use wasm_bindgen::JsValue;
+use wasm_bindgen::prelude::{Closure, JsCast as _};
 use web_sys::{UrlSearchParams, Window};
 
 use crate::i18n::Lang;
@@ -177,7 +177,8 @@ impl Settings {
         if let Ok(history) = window().history() {
             // A page opened from a file may not change its address; nothing depends on it.
             let address = self.query() + &window().location().hash().unwrap_or_default();
-            let _ = history.replace_state_with_url(&JsValue::NULL, "", Some(&address));
+            let state = history.state().unwrap_or_default();
+            let _ = history.replace_state_with_url(&state, "", Some(&address));
         }
     }
 
@@ -223,20 +224,46 @@ pub fn brought() -> (Option<String>, Option<String>) {
     )
 }
 
-/// Makes the page's URL a shareable link to this playground session, without a reload. The
-/// session's recording and an optional lesson file go into the URL's fragment.
-pub fn bring(recording: &str, lesson: Option<&str>) {
-    let lesson = lesson
-        .map(|text| format!("~{}", to_base64url(text.as_bytes())))
-        .unwrap_or_default();
+/// Returns the fragment of an address with this recording, and the file of a visitor's lesson.
+pub(crate) fn fragment(recording: &str, lesson: Option<&str>) -> String {
+    let lesson = lesson.map(|text| format!("~{}", to_base64url(text.as_bytes())));
+    format!("#{recording}{}", lesson.unwrap_or_default())
+}
+
+/// Puts a [`fragment`] into the page's address. With `is_own` a reload opens the saved work
+/// instead, which goes further, and is no stranger's.
+pub(crate) fn bring(fragment: &str, is_own: bool) {
     if let Ok(history) = window().history() {
         // Nothing depends on the URL, so a refusal is ignored.
-        let _ = history.replace_state_with_url(
-            &JsValue::NULL,
-            "",
-            Some(&format!("#{recording}{lesson}")),
-        );
+        let _ = history.replace_state_with_url(&is_own.into(), "", Some(fragment));
     }
+}
+
+/// Tells whether this tab has made the link in its address from the visitor's work.
+pub(crate) fn is_own_link() -> bool {
+    let state = window().history().and_then(|history| history.state());
+    state.is_ok_and(|state| state.is_truthy())
+}
+
+/// Adds an entry to the browser's history, so that Back returns to the present address.
+pub(crate) fn push() {
+    if let Ok(history) = window().history() {
+        let _ = history.push_state(&false.into(), "");
+    }
+}
+
+/// Calls `heard` at each of these events of the window, for as long as the page lives.
+pub(crate) fn listen(events: &[&str], heard: impl FnMut() + 'static) {
+    let listener = Closure::<dyn FnMut()>::new(heard).into_js_value();
+    for event in events {
+        _ = window().add_event_listener_with_callback(event, listener.unchecked_ref());
+    }
+}
+
+/// Returns the state of the offline copy, which `www/boot.js` keeps on the root element.
+pub(crate) fn offline_state() -> Option<String> {
+    let root = window().document()?.document_element()?;
+    root.get_attribute("data-offline")
 }
 
 /// Copies the page's URL to the clipboard. Returns `false` if the browser refuses.
@@ -267,7 +294,7 @@ fn parameters() -> UrlSearchParams {
 }
 
 /// Loads from the browser's storage the numbers of the lessons that the user has solved.
-pub fn solved() -> Vec<u8> {
+fn solved() -> Vec<u8> {
     let numbers = load_value("solved").unwrap_or_default();
     numbers
         .split(',')
@@ -275,9 +302,15 @@ pub fn solved() -> Vec<u8> {
         .collect()
 }
 
-/// Saves the numbers of the solved lessons in the browser.
-pub fn remember_solved(solved: &[u8]) {
-    save_value("solved", &join_lessons(solved));
+/// Adds the lessons that other tabs have solved to `known`, and saves them all if it has others.
+pub(crate) fn merge_solved(known: &mut Vec<u8>) {
+    let stored = solved();
+    let is_new = |lesson: &u8| !stored.contains(lesson);
+    let all = Vec::from_iter(stored.iter().copied().chain(known.drain(..).filter(is_new)));
+    if all != stored {
+        save_value("solved", &join_lessons(&all));
+    }
+    *known = all;
 }
 
 /// Joins lesson numbers with commas.

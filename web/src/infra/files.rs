@@ -40,16 +40,10 @@ pub(crate) async fn course(open: u8) -> Result<String, String> {
         .map_err(text)
 }
 
-/// Calls an asynchronous function that `www/boot.js` has put on the window. Where there is none,
-/// the result is `undefined`.
-pub(super) async fn call_script(name: &str, argument: &JsValue) -> Result<JsValue, JsValue> {
-    let Ok(function) = Reflect::get(&window(), &name.into())?.dyn_into::<Function>() else {
-        return Ok(JsValue::UNDEFINED);
-    };
-    JsFuture::from(
-        function
-            .call1(&JsValue::NULL, argument)?
-            .unchecked_into::<Promise>(),
-    )
-    .await
+/// Calls an asynchronous function that `www/boot.js` has put on the window, without waiting for the
+/// future to be polled. Where there is none, the result is `undefined`.
+pub(super) fn call_script(name: &str, argument: &JsValue) -> JsFuture {
+    let function = Reflect::get(&window(), &name.into()).and_then(JsCast::dyn_into::<Function>);
+    let result = function.and_then(|function| function.call1(&JsValue::NULL, argument));
+    JsFuture::from(Promise::resolve(&result.unwrap_or_default()))
 }

@@ -3,9 +3,7 @@
 //! Each is an entry of the local storage, whose key is `ottla.file.VERSION PATH`. All tabs share
 //! it, so a write first checks that the entry still has the text which it means to replace.
 
-use wasm_bindgen::prelude::*;
 use web_sys::Storage;
-use yew::Callback;
 
 use super::address::window;
 use crate::playground::own_files::{FileChanges, FileEdit};
@@ -110,13 +108,6 @@ impl Store {
                 .extend(text.map(|text| (path.to_owned(), text.to_owned()))),
         }
     }
-}
-
-/// Calls `changed` whenever another tab has written to the storage.
-pub fn listen(changed: Callback<()>) {
-    let listener = Closure::<dyn FnMut()>::new(move || changed.emit(()));
-    _ = window().add_event_listener_with_callback("storage", listener.as_ref().unchecked_ref());
-    listener.forget();
 }
 
 /// Returns the text of the user's file at `path` from the browser's local storage, if it is there.

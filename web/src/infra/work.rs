@@ -1,66 +1,107 @@
-//! The work on the open lesson or scenario, kept across reloads of its tab.
+//! The work on each lesson and scenario, which `www/work.js` keeps in IndexedDB.
 //!
-//! The entry `ottla.work` of the session storage is `VERSION LESSON FILE`, a line break, and a
-//! recording. `FILE` is the text of a visitor's own lesson, or for lesson 0 the scenario's name and
-//! seed. Another beginning is ignored.
-//! The entry `ottla.work.trusted.1` is `true` if none of the recording came from a link.
+//! Each world that a tab opens is saved as an entry of its own, so two tabs never overwrite each
+//! other. Opening a lesson merges its entries into the branches of one, which then replaces them.
 
-use web_sys::Storage;
+use js_sys::{Array, Math};
+use wasm_bindgen::{JsCast as _, JsValue};
 
-use super::address::window;
+use super::files::call_script;
+use crate::playground::Branches;
 
-const KEY: &str = "ottla.work";
-const TRUSTED_KEY: &str = "ottla.work.trusted.1";
-const VERSION: u8 = 1;
+/// A saved world ends so long after its last input at most, so that it opens quickly.
+const AFTER_LAST_INPUT_US: u64 = 600_000_000;
 
-/// Reads the saved recording of the user's inputs in a lesson from the browser's session storage.
-/// Returns `None` unless `lesson` and `file` match the lesson that was last open in this tab.
-pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
-    let entry = storage()?.get_item(KEY).ok()??;
-    entry
-        .strip_prefix(&entry_header(lesson, file))
-        .map(str::to_owned)
+/// The inputs of the open world, and the entry in which they are saved.
+#[derive(Clone, Debug)]
+pub struct Work {
+    /// `None` until a world has begun.
+    pub(crate) branches: Option<Branches>,
+    /// The lesson or scenario. `None` while the visitor has done nothing that is worth saving.
+    pub(crate) subject: Option<String>,
+    /// No input came from a link, or from a lesson's file that the visitor opened.
+    pub(crate) is_trusted: bool,
+    /// The instant in the past at which the clock stands.
+    pub(crate) rewound_us: Option<u64>,
+    id: f64,
+    /// The entries that it holds too.
+    merged: Vec<f64>,
 }
 
-/// Saves `recording`, the visitor's actions in a lesson, in the browser's session storage, so that
-/// they survive a reload. `lesson` and `file` identify the lesson. A failure is ignored.
-pub fn write(lesson: u8, file: Option<&str>, recording: &str) {
-    // Storage that is full or refused only costs the work at a reload.
-    storage()
-        .inspect(|storage| _ = storage.set_item(KEY, &(entry_header(lesson, file) + recording)));
-}
+impl Work {
+    pub(crate) fn new(is_trusted: bool) -> Self {
+        Self {
+            branches: None,
+            subject: None,
+            is_trusted,
+            rewound_us: None,
+            id: Math::random(),
+            merged: Vec::new(),
+        }
+    }
 
-/// Tells whether the session saved in the browser is marked as trusted. That means that none of its
-/// input came from a shared link or an opened lesson file.
-pub(crate) fn is_trusted() -> bool {
-    storage()
-        .and_then(|storage| storage.get_item(TRUSTED_KEY).ok()?)
-        .is_some_and(|text| text == "true")
-}
+    /// Reads the saved work on `subject`. Its current branch is that of this tab, or else the
+    /// newest.
+    pub(crate) async fn read(subject: String) -> Option<Self> {
+        let entries = call_script("readWork", &subject.as_str().into()).await;
+        let entries = entries.ok()?.dyn_into::<Array>().ok()?;
+        let mut entries = entries.into_iter().filter_map(|entry| {
+            let entry = entry.unchecked_into::<Array>();
+            let branches = Branches::from_text(&entry.get(1).as_string()?)?;
+            let rewound_us = entry.get(3).as_f64().map(|us| us as u64);
+            Some((
+                entry.get(0).as_f64()?,
+                branches,
+                entry.get(2).is_truthy(),
+                rewound_us,
+            ))
+        });
 
-/// Marks the playground session saved in the browser as trusted or not. A trusted session has no
-/// input from a shared link or an opened lesson file. If the mark changes, the session saved so far
-/// is discarded.
-pub(crate) fn set_trusted(trusts: bool) {
-    if let Some(storage) = storage()
-        && trusts != is_trusted()
-    {
-        _ = storage.remove_item(KEY);
-        _ = if trusts {
-            storage.set_item(TRUSTED_KEY, "true")
-        } else {
-            storage.remove_item(TRUSTED_KEY)
+        let (id, mut branches, is_trusted, rewound_us) = entries.next()?;
+        let mut work = Self {
+            subject: Some(subject),
+            rewound_us,
+            merged: vec![id],
+            ..Self::new(is_trusted)
         };
+        for (id, more, is_trusted, _) in entries {
+            let before = branches.others.len();
+            if branches.merge(more) {
+                work.merged.push(id);
+                work.is_trusted &= is_trusted || branches.others.len() == before;
+            }
+        }
+        work.branches = Some(branches);
+        Some(work)
+    }
+
+    /// Begins to save it at once, as a page that is closing must. The future tells whether that
+    /// has succeeded. Returns `None` if there is nothing to save.
+    pub(crate) fn write(&mut self) -> Option<impl Future<Output = bool> + use<>> {
+        let subject = self.subject.as_deref()?;
+        let branches = self.branches.as_mut()?;
+        let ends_us = branches.current.at_us;
+        let last_us = branches.current.inputs.last().map_or(0, |last| last.at_us);
+        let saved_us = ends_us.min(last_us.saturating_add(AFTER_LAST_INPUT_US));
+        branches.current.at_us = saved_us;
+        let text = branches.to_text();
+        branches.current.at_us = ends_us;
+
+        let rewound_us = self.rewound_us.filter(|us| *us < saved_us);
+        let entry = Array::from_iter([
+            JsValue::from(subject),
+            Array::from_iter(self.merged.drain(..).map(JsValue::from)).into(),
+            self.id.into(),
+            text.into(),
+            self.is_trusted.into(),
+            rewound_us.map(|us| us as f64).into(),
+        ]);
+        let written = call_script("writeWork", &entry);
+        Some(async { written.await.is_ok() })
     }
 }
 
-/// Returns the first line of a session saved in the browser, which identifies the format version
-/// and the lesson.
-fn entry_header(lesson: u8, file: Option<&str>) -> String {
-    format!("{VERSION} {lesson} {}\n", file.unwrap_or_default())
-}
-
-/// Returns the browser tab's session storage, or `None` if it is unavailable.
-fn storage() -> Option<Storage> {
-    window().session_storage().ok()?
+/// Deletes the saved work on `subject`.
+pub(crate) fn forget(subject: &str) {
+    drop(call_script("forgetWork", &subject.into()));
 }

@@ -32,6 +32,32 @@ fn a_replay_tells_the_goals_that_a_link_reaches() {
 }
 
 #[test]
+fn a_link_counts_as_solved_wherever_its_clock_stood() {
+    let lesson = lesson(1);
+    let mut session = begin(&lesson);
+    let begun_us = session.now_us();
+    type_lines(&mut session, &lesson.solution);
+    let last_input_us = session.inputs().inputs.last().unwrap().at_us;
+    for at_us in [last_input_us + 1, begun_us + 1, 0] {
+        session.seek(at_us);
+        assert_eq!(verdict(&session.link(), 1), (Outcome::Solved, 3), "{at_us}");
+    }
+
+    session.seek(begun_us + 1);
+    type_lines(&mut session, &["a new branch".to_owned()]);
+    assert_eq!(verdict(&session.link(), 1), (Outcome::Solved, 3));
+}
+
+#[test]
+fn a_link_with_the_former_goals_of_its_lesson_is_checked_by_them() {
+    let mut lesson = lesson(100);
+    lesson.goals = lesson.former_goals.clone();
+    let mut session = begin(&lesson);
+    type_lines(&mut session, &lesson.solution);
+    assert_eq!(verdict(&session.link(), 100), (Outcome::Solved, 3));
+}
+
+#[test]
 fn links_of_an_earlier_release_are_checked_on_their_own_nodes() {
     let released = include_str!("../../playground/src/session/released.txt");
     let link = released.split([' ', '\n']).nth(1).unwrap();

@@ -3,6 +3,7 @@
 
 mod answers;
 mod examples;
+mod facts;
 mod glossary;
 mod lessons;
 mod links;

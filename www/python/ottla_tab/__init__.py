@@ -49,6 +49,8 @@ def run() -> None:
             sys.exit(f"python {option}: the playground has only FILE, -c, -m, -u and -V")
         case [path, *_]:
             names["__file__"], sys.path[0] = path, os.path.dirname(path)
+            # The samples lie above the directory in which the editor makes new files.
+            sys.path.insert(1, os.getcwd())
             with open(path, "rb") as file:
                 program = compile(file.read(), path, "exec")
             exec(program, names)
@@ -97,6 +99,7 @@ def main() -> None:
     terminal.install()
     engine.handlers.update(begin=begin, file=files.receive)
     engine.wait(0)
+    files.copy_kafkas()
     files.watch()
     event_loop.install()
     vars(os).update(_exit=end, abort=lambda: end(134))

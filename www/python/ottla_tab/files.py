@@ -1,5 +1,6 @@
 """The terminal's files are copied in at the start, and the program's changes are copied back."""
 
+import contextlib
 import os
 import sys
 from pathlib import Path
@@ -7,6 +8,10 @@ from typing import Any
 
 from . import engine
 
+KAFKA = Path("/opt/kafka")
+
+# The files that the shell finds by the names of these copies.
+originals: dict[Path, Path] = {}
 # The files that the program has opened for writing, with the bytes that the engine was last told.
 written: dict[Path, bytes | None] = {}
 
@@ -19,6 +24,20 @@ def receive(path: str, text: str) -> None:
     except OSError as error:
         # One file that has a directory's name must not keep every program from starting.
         engine.send("err", f"python: {file} is left out: {error.strerror}")
+
+
+def copy_kafkas() -> None:
+    """Where a terminal begins, the shell also reaches the files of Kafka's directory."""
+    if Path.cwd() not in (KAFKA / "bin", Path("/")):
+        return
+    for folder in (KAFKA, KAFKA / "config"):
+        for file in list(folder.rglob("*")):
+            copy = file.relative_to(folder).absolute()
+            if file.is_file() and not file.is_relative_to(KAFKA / "bin") and not copy.exists():
+                with contextlib.suppress(OSError):
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    copy.write_bytes(file.read_bytes())
+                    originals[copy] = file
 
 
 def audit(event: str, arguments: tuple[Any, ...]) -> None:
@@ -38,11 +57,11 @@ def report() -> None:
             del written[path]
         elif not path.is_file():
             del written[path]
-            engine.send("remove", str(path))
+            engine.send("remove", str(originals.get(path, path)))
         elif (now := path.read_bytes()) != before and is_text(now):
             kept = len(before) if before and before.endswith(b"\n") and now.startswith(before) else 0
             written[path] = now
-            engine.send("write", str(path), now[kept:], kept > 0)
+            engine.send("write", str(originals.get(path, path)), now[kept:], kept > 0)
 
 
 def is_text(content: bytes) -> bool:

@@ -21,6 +21,8 @@ pub struct HeldBatch<'a> {
     /// The time from which `linger.ms` counts.
     pub created: Instant,
     pub is_in_flight: bool,
+    /// Whether it has reached `batch.size`, or had no room for a record.
+    pub is_full: bool,
 }
 
 /// The memory of a record besides its key, value and headers.
@@ -95,6 +97,7 @@ impl Producer {
                 builder: &batch.builder,
                 created: batch.created,
                 is_in_flight: batch.request.is_some(),
+                is_full: batch.is_full,
             }));
         }
         held
@@ -441,6 +444,9 @@ impl Producer {
                 Some(spare) => spare.reuse(options),
                 None => BatchBuilder::new(options),
             };
+            if let Some(open) = queue.batches.back_mut() {
+                open.is_full |= open.sequence.is_none();
+            }
             queue
                 .batches
                 .push_back(Batch::new(builder, now.monotonic, self.config.retries));
@@ -455,7 +461,8 @@ impl Producer {
         batch.ids.push(id);
         batch.memory += memory;
         self.batched_bytes += memory;
-        self.needs_tick |= batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
+        batch.is_full = batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
+        self.needs_tick |= batch.is_full;
     }
 
     /// Frees the part of `buffer.memory` that a dequeued batch was using, and returns the ids of

@@ -23,6 +23,8 @@ pub(super) struct Batch {
     /// The batch's share of `buffer.memory`, in bytes.
     pub memory: usize,
     pub created: Instant,
+    /// Whether it has reached `batch.size`, or had no room for a record.
+    pub is_full: bool,
     /// The sequence, set at the first attempt. Retries keep it, or the batch could be appended
     /// twice.
     pub sequence: Option<Sequence>,
@@ -53,6 +55,7 @@ impl Batch {
             builder,
             ids: Vec::new(),
             memory: 0,
+            is_full: false,
             created,
             sequence: None,
             request: None,

@@ -103,6 +103,8 @@ pub(crate) struct Decisions {
     /// The metadata that Kafka's znodes show, or will once all changes are made. Without a session
     /// the znodes have no reader.
     mirrored: Option<MetadataImage>,
+    /// It follows the metadata even while no client reads it.
+    controller: Option<kafka_tree::ControllerZnodes>,
     changes: VecDeque<kafka_tree::Change>,
     /// The node id of the server whose client made the current request.
     pub server: i32,
@@ -138,6 +140,7 @@ impl Decisions {
             epoch,
             metadata,
             mirrored: None,
+            controller: None,
             changes: VecDeque::new(),
             server: -1,
             alive: BTreeMap::new(),
@@ -150,11 +153,15 @@ impl Decisions {
     /// ZooKeeper clients. The znodes are kept up to date only while some client has a session.
     pub(crate) fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
         self.metadata = metadata;
+        let controller = self.follow_controller(tree);
         if let Some(before) = self.mirrored.take()
             && !self.alive.is_empty()
         {
-            self.changes
-                .extend(kafka_tree::changes(Some(&before), &self.metadata));
+            self.changes.extend(kafka_tree::changes(
+                Some(&before),
+                &self.metadata,
+                controller,
+            ));
             self.mirrored = Some(self.metadata.image.clone());
         } else if !self.alive.is_empty() {
             self.open_mirror(tree);
@@ -165,9 +172,20 @@ impl Decisions {
     /// have, because a client is about to read them.
     pub(crate) fn open_mirror(&mut self, tree: &Tree) {
         if self.mirrored.is_none() && self.metadata.offset >= tree.metadata_offset.max(0) {
-            self.changes = kafka_tree::everything(tree, &self.metadata).into();
+            let controller = self.follow_controller(tree);
+            self.changes = kafka_tree::everything(tree, &self.metadata, controller).into();
             self.mirrored = Some(self.metadata.image.clone());
         }
+    }
+
+    /// Updates the holder of `/controller`, unless the metadata is older than the tree.
+    fn follow_controller(&mut self, tree: &Tree) -> kafka_tree::ControllerZnodes {
+        let stored = || kafka_tree::ControllerZnodes::stored_in(tree);
+        let controller = self.controller.get_or_insert_with(stored);
+        if self.metadata.offset >= tree.metadata_offset {
+            *controller = controller.after(&self.metadata);
+        }
+        *controller
     }
 
     /// Tells whether any changes to Kafka's metadata have yet to be copied into znodes.

@@ -65,7 +65,7 @@ use ottla_planted::Mutation;
 use self::client::{Client, Counters};
 use self::decisions::{Answer, Outcome};
 use self::inquiries::ControllerRequests;
-pub use self::kafka_tree::znodes;
+pub use self::kafka_tree::{ControllerZnodes, znodes};
 pub use self::log_format::DIR;
 use self::replica::{Replica, ReplicaEvent};
 pub use self::request::op;

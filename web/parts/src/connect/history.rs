@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_connect::worker::JobOverview;
 use ottla_playground::MomentKind;
-use ottla_playground::parts::{Host, absolute};
+use ottla_playground::parts::{Files, Host, locate};
 use ottla_sim::ProcessId;
 
 use super::process::{WorkerProcess, address};
@@ -99,7 +99,7 @@ impl History {
             if known.jobs != process.jobs {
                 known.jobs.clone_from(&process.jobs);
                 let known = known.clone();
-                let moved = self.record_job_placements(id, &known, process);
+                let moved = self.record_job_placements(id, &known, process, sight.files);
                 moments.extend(moved.into_iter().map(|what| (MomentKind::Rebalance, what)));
             }
         }
@@ -166,11 +166,12 @@ impl History {
         id: ProcessId,
         known: &ObservedWorker,
         process: &WorkerProcess,
+        files: &Files,
     ) -> Vec<String> {
         let group = &known.group;
         let port = known.port;
         let mut moved = Vec::new();
-        let connectors = connectors_of(process);
+        let connectors = connectors_of(process, files);
         self.places.retain(|job, _| {
             job.group != *group
                 || connectors
@@ -230,7 +231,7 @@ impl Job {
 }
 
 /// Lists a simulated Connect worker's connectors, each with its configured file and topics.
-fn connectors_of(process: &WorkerProcess) -> Vec<Connector> {
+fn connectors_of(process: &WorkerProcess, files: &Files) -> Vec<Connector> {
     let connectors = process.worker.connectors().map(|connector| {
         let topics = connector.config.get(if connector.is_source {
             "topic"
@@ -243,7 +244,7 @@ fn connectors_of(process: &WorkerProcess) -> Vec<Connector> {
             file: connector
                 .config
                 .get("file")
-                .map(|path| absolute(&process.directory, path)),
+                .map(|path| locate(&process.directory, path, &|path| files.read(path).is_some())),
             topics: topics
                 .into_iter()
                 .flat_map(|list| list.split(','))

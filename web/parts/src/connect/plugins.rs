@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::host::{Command, Event, InlineHost, InstanceId};
 use ottla_connect_api::{Catalogue, Properties};
-use ottla_playground::parts::{FILES_BYTES_MAX, Files, absolute};
+use ottla_playground::parts::{FILES_BYTES_MAX, Files, locate};
 
 use crate::locked;
 use crate::replayed::Deterministic;
@@ -199,10 +199,17 @@ impl DiskState {
 }
 
 impl Disk {
+    fn locate(&self, path: &str) -> String {
+        let state = locked(&self.state);
+        locate(&self.directory, path, &|path| {
+            state.files.contains_key(path)
+        })
+    }
+
     /// Opens a file of the playground's simulated disk at byte `position`. Opens standard output
     /// instead if `path` is `None`.
     fn open_at(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
-        let path = path.map(|path| absolute(&self.directory, path));
+        let path = path.map(|path| self.locate(path));
         Box::new(OpenFile {
             state: self.state.clone(),
             path,
@@ -213,10 +220,8 @@ impl Disk {
 
 impl ottla_connect_api::Files for Disk {
     fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
-        if locked(&self.state)
-            .files
-            .contains_key(&absolute(&self.directory, path))
-        {
+        let found = self.locate(path);
+        if locked(&self.state).files.contains_key(&found) {
             Ok(self.open_at(Some(path), position))
         } else {
             Err(io::ErrorKind::NotFound.into())

@@ -46,6 +46,31 @@ fn the_quickstart_copies_a_file_and_goes_on_after_a_restart() {
 }
 
 #[test]
+fn the_manuals_block_works_when_it_is_pasted_whole() {
+    let manual = include_str!("../../../../docs/playground.md");
+    let block = manual
+        .split("```")
+        .find(|block| block.contains("connect-standalone.sh"));
+    let mut tab = Tab::new();
+    tab.types(&[block.unwrap().trim_start_matches("sh\n"), "+5"]);
+
+    let lines = tab.0.view().terminals.remove(0).lines;
+    let count = |text: &str| lines.iter().filter(|line| line.text.trim() == text).count();
+    assert_eq!([count("foo"), count("bar")], [2, 2], "{}", tab.screens());
+    let errors = lines
+        .iter()
+        .filter(|line| line.kind == super::LineKind::Err);
+    assert_eq!(errors.count(), 0, "{}", tab.screens());
+}
+
+#[test]
+fn a_connector_finds_the_file_that_the_shell_finds() {
+    let mut tab = Tab::new();
+    tab.types(&["echo above > /opt/kafka/test.txt", "#2", STANDALONE, "+2"]);
+    assert_eq!(tab.answer("cat test.txt test.sink.txt"), "above\nabove");
+}
+
+#[test]
 fn the_buttons_lead_to_a_takeover_that_loses_and_repeats_nothing() {
     let mut tab = Tab::new();
     for name in [

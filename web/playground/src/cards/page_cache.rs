@@ -3,26 +3,20 @@
 use super::{OFFSETS_MAX, entry, model, offset, remark};
 use crate::observations::{CachedLog, Observations};
 use crate::parts::{Card, Phrase};
-use crate::shell::Terminal;
 use crate::{Machines, nodes};
 
-pub(super) fn draw(
-    world: &Machines,
-    terminals: &[Terminal],
-    topic: &str,
-    observations: &Observations,
-) -> Vec<Card> {
+pub(super) fn draw(world: &Machines, topic: &str, observations: &Observations) -> Vec<Card> {
     let Some(log) = CachedLog::of(world, topic) else {
         return Vec::new();
     };
     let boxes = [
         process(world, &log),
-        page_cache(&log, observations),
+        page_cache(world, &log, observations),
         disk(&log),
     ];
     vec![
         Card::group("boxes stages", boxes),
-        Card::group("boxes", fetch_paths(fetched_bytes(terminals, topic, &log))),
+        Card::group("boxes", fetch_paths(observations.fetched_bytes)),
         model(
             "이 탭의 커널은 브로커가 요청(fsync)할 때만 디스크에 씁니다. Linux는 약 30초 뒤에 스스로 씁니다. 읽은 바이트 수는 실제 값이고, 복사 횟수는 Linux를 본뜬 것입니다.",
             "This tab's kernel writes to the disk only when the broker asks (fsync); Linux does so by itself after about 30 s. The bytes read are real, and their copies are counted as Linux makes them.",
@@ -42,7 +36,7 @@ fn process(world: &Machines, log: &CachedLog) -> Card {
     }
 }
 
-fn page_cache(log: &CachedLog, observations: &Observations) -> Card {
+fn page_cache(world: &Machines, log: &CachedLog, observations: &Observations) -> Card {
     let lost = &observations.lost_offsets;
     let end = log
         .batches
@@ -55,7 +49,19 @@ fn page_cache(log: &CachedLog, observations: &Observations) -> Card {
         (_, true) => "read",
         _ => "kept",
     };
-    let cells = ((end - OFFSETS_MAX).max(0)..end).map(|at| offset(class(&at), at));
+    // Only a power loss leaves nothing of the broker's last process.
+    let is_off =
+        nodes::brokers(world).any(|(id, host)| id == log.broker && host.last_node().is_none());
+    let shown = ((end - OFFSETS_MAX).max(0)..end).filter(|at| !is_off || lost.contains(at));
+    let cells = shown.map(|at| offset(class(&at), at));
+    let (frame, note) = if is_off {
+        (
+            "box dead",
+            Phrase::new("전원이 꺼져 비어 있음", "empty, without power"),
+        )
+    } else {
+        ("box", Phrase::new("커널의 메모리", "the kernel's memory"))
+    };
     let lost = lost.end - lost.start;
     let unsynced = unsynced.len();
     let state = match lost {
@@ -73,12 +79,8 @@ fn page_cache(log: &CachedLog, observations: &Observations) -> Card {
         ),
     };
 
-    Card::new(
-        "box",
-        Phrase::new("페이지 캐시", "Page cache"),
-        Phrase::new("커널의 메모리", "the kernel's memory"),
-    )
-    .with([Card::group("offsets", cells), state])
+    Card::new(frame, Phrase::new("페이지 캐시", "Page cache"), note)
+        .with([Card::group("offsets", cells), state])
 }
 
 fn disk(log: &CachedLog) -> Card {
@@ -95,23 +97,6 @@ fn disk(log: &CachedLog) -> Card {
         Phrase::new("순차 쓰기", "written in sequence"),
     )
     .with([Card::group("offsets", cells), state])
-}
-
-/// Adds up the batches from which each consumer has printed a record.
-fn fetched_bytes(terminals: &[Terminal], topic: &str, log: &CachedLog) -> usize {
-    let mut bytes = 0;
-    for reading in terminals.iter().flat_map(Terminal::readings) {
-        for batch in &log.batches {
-            if reading
-                .records
-                .iter()
-                .any(|(of, _, at)| **of == *topic && batch.offsets.contains(at))
-            {
-                bytes += batch.bytes;
-            }
-        }
-    }
-    bytes
 }
 
 fn fetch_paths(bytes: usize) -> [Card; 2] {

@@ -4,7 +4,7 @@ use super::{entry, model, remark};
 use crate::observations::{Observations, ZnodeChange};
 use crate::parts::{Card, Phrase};
 
-const ZNODES_SHOWN: usize = 8;
+const ZNODES_SHOWN: usize = 9;
 const CHANGES_SHOWN: usize = 5;
 
 pub(super) fn draw(observations: &Observations) -> Vec<Card> {
@@ -14,8 +14,8 @@ pub(super) fn draw(observations: &Observations) -> Vec<Card> {
             [tree(observations), metadata_log(observations)],
         ),
         model(
-            "이 탭은 KRaft로 돌고, 컨트롤러가 메타데이터를 Kafka 2.0의 znode로 보여 줍니다. /controller에는 살아 있는 첫 브로커가 나옵니다. 주키퍼에서는 먼저 그 znode를 만든 브로커입니다.",
-            "This tab runs KRaft, whose controller shows its metadata as Kafka 2.0's znodes. /controller names the first live broker; in ZooKeeper it was the first to create that znode.",
+            "이 탭은 KRaft로 돌고, 컨트롤러가 메타데이터를 Kafka 2.0의 znode로 보여 줍니다. /controller가 비면 살아 있는 첫 브로커가 차지합니다. 주키퍼에서는 먼저 그 znode를 만든 브로커입니다.",
+            "This tab runs KRaft, whose controller shows its metadata as Kafka 2.0's znodes. A vacant /controller goes to the first live broker; in ZooKeeper it went to the first to create that znode.",
         ),
     ]
 }
@@ -60,14 +60,20 @@ fn tree(observations: &Observations) -> Card {
 }
 
 fn metadata_log(observations: &Observations) -> Card {
-    let mut changes: Vec<_> = observations
+    // The znodes follow a whole batch of records, so a change is known by its batch's offsets.
+    let batches = observations
         .znode_changes
-        .iter()
-        .rev()
-        .filter_map(change)
-        .take(CHANGES_SHOWN)
-        .collect();
-    changes.reverse();
+        .chunk_by(|a, b| a.offsets == b.offsets);
+    let mut changes = Vec::new();
+    for batch in batches {
+        let mut place = match batch[0].offsets.clone().into_inner() {
+            (first, last) if first < last => format!("@{first}–{last}"),
+            (_, last) => format!("@{last}"),
+        };
+        let lines = batch.iter().filter_map(change);
+        changes.extend(lines.map(|what| entry("", std::mem::take(&mut place), what)));
+    }
+    changes.drain(..changes.len().saturating_sub(CHANGES_SHOWN));
 
     if changes.is_empty() {
         changes.push(remark(
@@ -88,8 +94,8 @@ fn metadata_log(observations: &Observations) -> Card {
 }
 
 /// Words a change as the metadata log has it. That log has no record of `/controller`.
-fn change(ZnodeChange { offset, path, data }: &ZnodeChange) -> Option<Card> {
-    let what = match (&path.split('/').collect::<Vec<_>>()[1..], data) {
+fn change(ZnodeChange { path, data, .. }: &ZnodeChange) -> Option<Phrase> {
+    Some(match (&path.split('/').collect::<Vec<_>>()[1..], data) {
         (["brokers", "ids", id], None) => Phrase::new(
             format!("브로커 {id} 차단(fenced)"),
             format!("broker {id} is fenced"),
@@ -101,6 +107,5 @@ fn change(ZnodeChange { offset, path, data }: &ZnodeChange) -> Option<Card> {
             format!("{topic}-{index} {state}").into()
         }
         _ => return None,
-    };
-    Some(entry("", format!("@{offset}"), what))
+    })
 }

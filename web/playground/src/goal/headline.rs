@@ -167,7 +167,14 @@ fn warning_headline(word: &str) -> Option<Headline> {
 fn keys_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     let marked = |topic: &TopicView, key: &str, ko: [&str; 2], en: [&str; 2]| {
         let mark = format!("key {}", truncate_text(key));
-        let keyed = cells(topic);
+        let is_drawn = |(index, cell): &(i32, &CellView)| {
+            let mut partitions = topic.partitions.iter();
+            let log = partitions
+                .find(|one| one.index == *index)
+                .and_then(|one| one.led());
+            log.is_some_and(|log| cell.offset >= log.log_end_offset - view::CELLS_MAX)
+        };
+        let keyed = cells(topic).filter(is_drawn);
         let keyed = keyed.filter(|(_, cell)| cell.key.as_deref() == Some(key));
         let korean = format!("키 {}", truncate_text(key));
         Headline::new(

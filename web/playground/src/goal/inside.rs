@@ -9,7 +9,8 @@ use crate::view::LineKind;
 use crate::{Machines, nodes};
 
 /// The goals as a lesson writes them.
-const FORMS: [&str; 15] = [
+const FORMS: [&str; 18] = [
+    "topic TOPIC",
     "sources TOPIC N",
     "batched TOPIC N",
     "full-batch TOPIC",
@@ -19,16 +20,20 @@ const FORMS: [&str; 15] = [
     "serving BROKER",
     "znode PATH",
     "no-znode PATH",
+    "read-znode PATH",
     "printed TEXT",
     "traced EXAMPLE passed|dropped",
     "same-key EXAMPLE",
     "checkpoint TOPIC FILE",
     "counted TOPIC FILE",
     "behind TOPIC FILE",
+    "resumed TOPIC FILE",
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InsideGoal {
+    /// The topic exists.
+    Topic(String),
     /// At least so many producers write to the topic.
     Sources(String, usize),
     /// A batch of at least so many records was appended.
@@ -45,6 +50,8 @@ pub(crate) enum InsideGoal {
     Serving(i32),
     /// The znode exists, or it does not.
     Znode { path: String, exists: bool },
+    /// A program has printed the data that the znode has now.
+    ReadZnode(String),
     /// A program has printed a line with this text.
     Printed(String),
     /// The last record of a Streams example has reached its last line, or was dropped before.
@@ -67,6 +74,8 @@ pub(crate) enum CheckpointState {
     Counted,
     /// The program has ended, and the topic has later records.
     Behind,
+    /// It is counted, by a program that began at its offset and left the earlier records unread.
+    Resumed,
 }
 
 pub(crate) fn is_verb(word: &str) -> bool {
@@ -90,6 +99,8 @@ impl FromStr for InsideGoal {
             state,
         };
         let goal = match words[..] {
+            ["topic", topic] => Self::Topic(topic.into()),
+            ["read-znode", path] => Self::ReadZnode(path.into()),
             ["sources", topic, count] if let Ok(count) = count.parse() => {
                 Self::Sources(topic.into(), count)
             }
@@ -116,6 +127,7 @@ impl FromStr for InsideGoal {
             ["checkpoint", topic, file] => checkpoint(topic, file, CheckpointState::Written),
             ["counted", topic, file] => checkpoint(topic, file, CheckpointState::Counted),
             ["behind", topic, file] => checkpoint(topic, file, CheckpointState::Behind),
+            ["resumed", topic, file] => checkpoint(topic, file, CheckpointState::Resumed),
             _ => {
                 let form = words
                     .first()
@@ -137,7 +149,12 @@ impl InsideGoal {
             ..
         } = *sight;
 
+        let is_printed = |text: &str| {
+            let mut lines = terminals.iter().flat_map(|terminal| terminal.lines());
+            lines.any(|line| line.kind == LineKind::Out && line.text.contains(text))
+        };
         match self {
+            Self::Topic(topic) => sight.topic(topic).is_some(),
             Self::Sources(topic, count) => crate::sketch::sources(terminals, topic).len() >= *count,
             Self::Batched(_, count) => observations
                 .batches
@@ -157,10 +174,11 @@ impl InsideGoal {
             Self::Znode { path, exists } => {
                 observations.znodes.iter().any(|znode| znode.path == *path) == *exists
             }
-            Self::Printed(text) => {
-                let mut lines = terminals.iter().flat_map(|terminal| terminal.lines());
-                lines.any(|line| line.kind == LineKind::Out && line.text.contains(text))
+            Self::ReadZnode(path) => {
+                let mut znodes = observations.znodes.iter();
+                znodes.any(|znode| znode.path == *path && is_printed(&znode.text))
             }
+            Self::Printed(text) => is_printed(text),
             Self::Traced {
                 example,
                 has_passed,
@@ -179,11 +197,21 @@ impl InsideGoal {
                     return false;
                 };
 
+                let is_counted = || {
+                    *offset == log.log_end_offset
+                        && Some(counts) == count_words(world, topic).as_ref()
+                };
                 match state {
                     CheckpointState::Written => *offset > 0,
-                    CheckpointState::Counted => {
-                        *offset == log.log_end_offset
-                            && Some(counts) == count_words(world, topic).as_ref()
+                    CheckpointState::Counted => is_counted(),
+                    CheckpointState::Resumed => {
+                        observations.start.is_some_and(|(process, from)| {
+                            let own = sight.readings.iter().filter(|one| one.process == process);
+                            let mut read = own.flat_map(|reading| &reading.records);
+                            (1..*offset).contains(&from)
+                                && read.all(|(.., offset)| *offset >= from)
+                                && is_counted()
+                        })
                     }
                     CheckpointState::Behind => {
                         let has_python = world

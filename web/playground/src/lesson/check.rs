@@ -8,6 +8,12 @@ use crate::{Input, Recording, Session};
 const AFTER_LAST_INPUT_US: u64 = 600_000_000;
 /// The virtual time between two looks at the progress.
 const SLICE_US: u64 = 1_000_000;
+const NO_VERDICT: Verdict = Verdict {
+    outcome: Outcome::Running,
+    reached: 0,
+    goals: 0,
+    lines: 0,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
@@ -34,22 +40,55 @@ pub enum Outcome {
     OtherGoals,
 }
 
-/// Replays the first branch of `link`, which is the text after `#`. `lesson` is the file of the
-/// lesson that the link names. `on_goal` hears of each goal, since a replay may take too long.
+/// Replays the branches of `link`, which is the text after `#`, and returns the best verdict.
+/// `lesson` is the file of the lesson that the link names. `on_goal` hears of each goal, since a
+/// replay may take too long.
 pub fn check(
     link: &str,
     lesson: Option<&str>,
     parts: Option<Box<dyn Parts>>,
     mut on_goal: impl FnMut(Verdict),
 ) -> Verdict {
-    let mut verdict = Verdict {
-        outcome: Outcome::Running,
-        reached: 0,
-        goals: 0,
-        lines: 0,
-    };
+    let lesson = lesson.and_then(|text| Lesson::parse(text).ok());
+    let branches = link.split('~').next().unwrap_or_default().split('.');
+    let mut best = NO_VERDICT;
+    // Each piece is read by itself, so that a solution counts even if a later branch is cut short.
+    for branch in branches.step_by(2) {
+        let verdict = check_branch(branch, lesson.as_ref(), parts.clone(), &mut on_goal);
+        if verdict.rank() > best.rank() {
+            best = verdict;
+        }
+        if best.outcome == Outcome::Solved {
+            break;
+        }
+    }
+    best
+}
+
+impl Verdict {
+    /// A branch that cannot be read may be the solved one, so it outranks the unsolved.
+    fn rank(self) -> (u8, usize) {
+        let rank = match self.outcome {
+            Outcome::Running => 0,
+            Outcome::NoLesson => 1,
+            Outcome::OtherGoals => 2,
+            Outcome::Unsolved | Outcome::RuleBroken => 3,
+            Outcome::Unreadable => 4,
+            Outcome::Solved => 5,
+        };
+        (rank, self.reached)
+    }
+}
+
+fn check_branch(
+    text: &str,
+    lesson: Option<&Lesson>,
+    parts: Option<Box<dyn Parts>>,
+    on_goal: &mut dyn FnMut(Verdict),
+) -> Verdict {
+    let mut verdict = NO_VERDICT;
     let ended = |outcome, verdict| Verdict { outcome, ..verdict };
-    let Some(recording) = link.split(['.', '~']).next().and_then(Recording::from_text) else {
+    let Some(recording) = Recording::from_text(text) else {
         return ended(Outcome::Unreadable, verdict);
     };
 
@@ -65,10 +104,10 @@ pub fn check(
     };
 
     verdict.goals = goals.len();
-    let lesson = lesson.and_then(|text| Lesson::parse(text).ok());
-    if starts.next().is_some()
-        || lesson.is_some_and(|lesson| lesson.goals != *goals || lesson.forbid != *forbid)
-    {
+    let is_meant = |lesson: &Lesson| {
+        (lesson.goals == *goals || lesson.former_goals == *goals) && lesson.forbid == *forbid
+    };
+    if goals.is_empty() || starts.next().is_some() || !lesson.is_none_or(is_meant) {
         return ended(Outcome::OtherGoals, verdict);
     }
 

@@ -11,8 +11,7 @@ use ottla_tools::ToolEvent;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Client, Process, RecentFrames, Stop, Turn};
-use crate::recording::decode_base64url;
-use crate::{INTERRUPTED, Input, Playground, Recorded, Session, to_base64url};
+use crate::{INTERRUPTED, Input, Playground, Recorded, Session, from_base64url, to_base64url};
 
 /// How long the clock waits for a busy program, in real ms. After that Ctrl-C kills it.
 const BUSY_MS_MAX: f64 = 1_500.0;
@@ -224,8 +223,7 @@ impl Interpreter {
     /// Parses the words of a line that the Python interpreter has sent into an action, such as
     /// opening a connection or printing output. Returns `None` if the line is invalid.
     fn read(&mut self, words: &[&str]) -> Option<Action> {
-        let text =
-            |word: &str| Some(String::from_utf8_lossy(&decode_base64url(word)?).into_owned());
+        let text = |word: &str| Some(String::from_utf8_lossy(&from_base64url(word)?).into_owned());
         Some(match *words {
             ["open", link, host, port] => Action::Open {
                 link: link.parse().ok()?,
@@ -234,7 +232,7 @@ impl Interpreter {
             },
             ["send", link, frame] => Action::Send {
                 link: link.parse().ok()?,
-                frame: self.frames.delta_encode(decode_base64url(frame)?),
+                frame: self.frames.delta_encode(from_base64url(frame)?),
             },
             ["close", link] => Action::Close {
                 link: link.parse().ok()?,
@@ -362,11 +360,9 @@ impl Interpreter {
 /// a shell script.
 fn may_start_python(line: &str) -> bool {
     let mut words = line.split(|letter: char| !letter.is_alphabetic());
-    let is_script = ["./", "sh ", "bash "]
-        .iter()
-        .any(|start| line.trim_start().starts_with(start));
-    (is_script && !crate::shell::is_plain(line))
-        || words.any(|word| word == "python" || word == "py")
+    let mut commands =
+        line.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter));
+    words.any(|word| word == "python" || word == "py") || commands.any(crate::shell::is_own_script)
 }
 
 /// Lists the Python processes, with their terminals and ids.

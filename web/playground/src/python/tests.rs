@@ -93,6 +93,34 @@ fn a_link_replays_a_programs_requests_and_starts_no_code() {
 }
 
 #[test]
+fn a_script_that_the_visitor_names_may_start_python() {
+    for (line, starts) in [
+        ("./run.sh", true),
+        ("chmod +x run.sh && ./run.sh", true),
+        ("source run.sh", true),
+        ("ls", false),
+    ] {
+        let mut page = Page {
+            session: Session::new(1),
+            interpreters: Interpreters::default(),
+        };
+        let typed = |text: &str| Input::Line {
+            terminal: 0,
+            text: text.into(),
+        };
+        let brought = "echo python producer.py > run.sh; alias ls=./run.sh";
+        page.session.input(typed(brought));
+        page.interpreters.note(&typed(line));
+        page.session.input(typed(line));
+        assert_eq!(
+            page.run(&[], 0.0).contains(&Order::Start(1)),
+            starts,
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn ctrl_c_ends_a_program_that_never_waits() {
     let mut page = Page::running();
     page.run(&["wait 0"], 0.0);

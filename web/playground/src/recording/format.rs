@@ -11,12 +11,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Recorded, Recording, TEXT_MAX};
+use super::{Recorded, Recording};
 use crate::python;
 use crate::shell::Dialect;
 
 /// A byte with which no number of bincode begins, and the version.
 const HEADER: [u8; 2] = [0xff, 2];
+/// More than a tab can record.
+const BYTES_MAX: usize = 512 << 20;
 
 pub(super) fn encode(recording: &Recording) -> Vec<u8> {
     let inputs = recording.inputs.iter().cloned();
@@ -36,7 +38,7 @@ pub(super) fn encode(recording: &Recording) -> Vec<u8> {
 pub(super) fn decode(bytes: &[u8]) -> Option<Recording> {
     let body = bytes.strip_prefix(&HEADER).unwrap_or(bytes);
     // The limit keeps a forged length from causing a huge allocation.
-    let config = bincode::config::standard().with_limit::<{ 32 * TEXT_MAX }>();
+    let config = bincode::config::standard().with_limit::<BYTES_MAX>();
     let (link, length) = bincode::serde::decode_from_slice::<Link, _>(body, config).ok()?;
     if length != body.len() {
         return None;

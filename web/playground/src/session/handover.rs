@@ -4,20 +4,18 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Branch, Session};
+use super::Session;
+use crate::Branches;
 use crate::parts::Parts;
-use crate::{Recorded, Recording};
 
 /// An export of a playground session: its recorded inputs, alternative timelines and current time.
 /// It is replayed when the page switches to the build of the simulator that includes Connect and
 /// SQL.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Handover {
-    recording: Recording,
+    branches: Branches,
     now_us: u64,
     expected_hash: Option<(u64, u64)>,
-    /// The inputs of each other branch, where it forks, and where it ends.
-    others: Vec<(Vec<Recorded>, u64, u64)>,
 }
 
 impl Session {
@@ -45,15 +43,10 @@ impl Session {
     /// Exports the session's recorded inputs, including the alternative histories left by rewinds,
     /// so that another simulation engine can replay it.
     pub fn hand_over(&self) -> Handover {
-        let others = self
-            .others
-            .iter()
-            .map(|other| (other.inputs.clone(), other.forked_us, other.ends_us));
         Handover {
-            recording: self.inputs(),
+            branches: self.branches(),
             now_us: self.now_us(),
             expected_hash: self.expected_hash,
-            others: others.collect(),
         }
     }
 
@@ -61,17 +54,8 @@ impl Session {
     /// Connect and SQL. It replays the session's recording, with `parts` providing those two
     /// services.
     pub fn take_over(handover: Handover, parts: Box<dyn Parts>) -> Self {
-        let mut session = Self::replay(handover.recording).with_parts(Some(parts));
+        let mut session = Self::from_branches(handover.branches).with_parts(Some(parts));
         session.expected_hash = handover.expected_hash;
-        for (inputs, forked_us, ends_us) in handover.others {
-            session.others.push(Branch {
-                inputs,
-                forked_us,
-                ends_us,
-                ..session.branch.clone()
-            });
-        }
-
         session.advance(handover.now_us);
         // The clock may not have moved since the start.
         session.run(session.now_us());

@@ -188,6 +188,12 @@ pub(crate) fn is_plain(line: &str) -> bool {
         && !line.contains(['$', '`', ';', '&', '|', '>', '\n'])
 }
 
+/// Tells whether a word of a command line may run a script that is not one of Kafka's.
+pub(crate) fn is_own_script(word: &str) -> bool {
+    let is_file = word.starts_with("./") || word.ends_with(".sh");
+    ["sh", "bash", "source"].contains(&word) || (is_file && !is_script(bare_name(word)))
+}
+
 fn first_word(line: &str) -> &str {
     line.split_whitespace().next().unwrap_or_default()
 }

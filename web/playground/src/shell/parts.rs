@@ -1,10 +1,13 @@
 //! The commands of Connect and SQL, and `curl`. The playground's parts start them.
 
-use super::Terminal;
+use super::{Dialect, Terminal};
 use crate::Machines;
 use crate::files::Files;
 use crate::job::Job;
 use crate::parts::{Command, PROGRAMS, PartJob, SCRIPTS};
+
+/// The time in which a worker starts its connectors and copies their first records, in virtual ms.
+const WORKER_START_MS: i64 = 3_000;
 
 impl Terminal {
     /// Starts a command that uses the playground's Connect or SQL service, including `curl`.
@@ -47,6 +50,20 @@ impl Terminal {
             Job::Part(PartJob::Typed(command, Vec::new())),
             &[],
         );
+        self.starts_daemon = SCRIPTS.contains(&name) && arguments.iter().any(|it| it == "-daemon");
         true
+    }
+
+    /// Gives a worker that was just started its time, if more commands wait.
+    /// Whoever wrote them down had typed them one by one.
+    pub(super) fn await_daemon(&mut self, world: &mut Machines) {
+        let has_more = !self.ahead.is_empty() || !self.pending.is_empty();
+        if self.starts_daemon
+            && has_more
+            && self.dialect == Dialect::Current
+            && self.exit_code == Some(0)
+        {
+            self.wait(world, "sleep", WORKER_START_MS);
+        }
     }
 }

@@ -244,6 +244,19 @@ pub(crate) fn absolute(directory: &str, path: &str) -> String {
     }
 }
 
+/// Resolves a path for the editor or a connector as the shell does. A terminal begins in Kafka's
+/// `bin`, or at the root after `docker exec`, and also reaches the files of Kafka's directory
+/// there.
+pub fn locate(directory: &str, path: &str, exists: &dyn Fn(&str) -> bool) -> String {
+    let own = absolute(directory, path);
+    let reaches_kafka = [BIN, "/"].contains(&directory) && !exists(&own);
+    let of_kafka = [KAFKA, CONFIG].map(|directory| absolute(directory, path));
+    let found = of_kafka
+        .into_iter()
+        .find(|path| reaches_kafka && exists(path));
+    found.unwrap_or(own)
+}
+
 /// Returns `path` relative to `directory`, or `None` if it lies outside. The result is empty if
 /// `path` is the directory itself.
 pub(crate) fn below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {

@@ -181,7 +181,7 @@ impl Terminal {
             return;
         };
 
-        process.begin_turn(seen);
+        let has_begun = process.begin_turn(seen);
         for action in actions {
             match action {
                 _ if process.exit_code.is_some() => break,
@@ -238,7 +238,7 @@ impl Terminal {
                     process.describe(client);
                 }
                 Action::Exit(code) => process.exit_code = Some(code.into()),
-                Action::Stop(why) => process.exit_code = Some(self.explain_stop(why)),
+                Action::Stop(why) => process.exit_code = Some(self.explain_stop(why, has_begun)),
             }
         }
 
@@ -275,8 +275,12 @@ impl Terminal {
     }
 
     /// Prints why the playground has stopped a Python program, and returns the program's exit code.
-    fn explain_stop(&mut self, why: Stop) -> i32 {
+    fn explain_stop(&mut self, why: Stop, has_begun: bool) -> i32 {
         let (korean, english) = match why {
+            Stop::Replayed if !has_begun => (
+                "Python은 python이나 스크립트의 이름을 직접 입력한 뒤에만 시작합니다.",
+                "Python starts only after you have typed python, or the name of a script.",
+            ),
             Stop::Replayed => (
                 "Python 프로그램의 기록은 여기까지입니다. 계속하려면 다시 실행합니다.",
                 "The recording of this Python program ends here. Start it again to go on.",

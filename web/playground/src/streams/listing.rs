@@ -82,13 +82,11 @@ pub(crate) fn filter(builder: &StreamsBuilder, from: &str, to: &str, min: i64) -
 pub(crate) fn table(builder: &StreamsBuilder, from: &str) -> Listing {
     builder.add_store(StoreBuilder::key_value(TAP).without_logging());
     let latest = builder.materialized("latest").table::<String, String>(from);
-    tap(
-        &tap(
-            &latest.to_stream().select_key(|key, _| Some(key.clone())),
-            0,
-        ),
-        1,
-    );
+    let changes = latest.named(&format!("{TAP}-changes")).to_stream();
+    let keyed = changes
+        .named(&format!("{TAP}-keyed"))
+        .select_key(|key, _| Some(key.clone()));
+    tap(&tap(&keyed, 0), 1);
 
     let lines = [
         (
@@ -341,8 +339,7 @@ impl<'a> Trace<'a> {
             }
         }
 
-        keys.iter()
-            .enumerate()
-            .any(|(at, key)| keys[..at].contains(key))
+        keys.sort_unstable();
+        keys.windows(2).any(|two| two[0] == two[1])
     }
 }

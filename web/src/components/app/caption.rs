@@ -171,10 +171,14 @@ impl App {
     /// application, add a second instance, or kill an instance.
     fn streams_action(&self) -> Html {
         let Some(application) = self.view.applications.first() else {
+            let message = match self.settings.setup {
+                Setup::Streams => Msg::StartOver,
+                _ => Msg::Setup(Setup::Streams),
+            };
             return button(
                 "next go",
                 self.text(t("단어 세기로 새로 시작", "Start over with a word count")),
-                self.click(Msg::Setup(Setup::Streams)),
+                self.click(message),
             );
         };
 

@@ -9,12 +9,10 @@ use crate::i18n::shared;
 use crate::infra::address::window;
 use crate::link::Command;
 use crate::playground::own_files::{FileChanges, FileEdit, FileRequest, is_stored};
-use crate::playground::parts::absolute;
+use crate::playground::parts::{BIN, locate};
 use crate::playground::python::SAMPLES;
 use crate::playground::{EditorView, Input};
 
-/// The directory of the samples, which every terminal searches.
-const PROGRAMS: &str = "/opt/kafka";
 /// The most unsaved files that one question names.
 const ASKED_FILES_MAX: usize = 4;
 
@@ -120,8 +118,8 @@ impl App {
         let paths = &self.annotations.shared_files;
         if !paths.is_empty() {
             let warning = self.settings.lang.pick(
-                "이 링크에는 지운 것까지 다음 파일이 들어 있습니다. 보내지 않으려면 파일을 지우고 새 탭에서 시작합니다",
-                "This link contains these files, even if you have removed them. To leave one out, remove it and begin in a new tab",
+                "이 링크에는 지운 것까지 다음 파일이 들어 있습니다. 보내지 않으려면 파일을 지우고 처음부터 시작합니다",
+                "This link contains these files, even if you have removed them. To leave one out, remove it and start over",
             );
             self.editing.notice = Some(format!("{warning}: {}", paths.join(", ")));
         }
@@ -157,8 +155,12 @@ impl App {
                     .prompt_with_message_and_default(question, "mine.py")
                     .ok()
                     .flatten();
-                let path = name.map(|name| absolute(PROGRAMS, name.trim()));
-                if let Some(path) = path.filter(|path| path != PROGRAMS && self.is_user_file(path))
+                let terminals = &self.view.terminals;
+                let active = terminals.iter().find(|terminal| terminal.id == self.active);
+                let directory = active.map_or(BIN, |terminal| &terminal.directory);
+                let exists = |path: &str| self.file_text(path).is_some();
+                let path = name.map(|name| locate(directory, name.trim(), &exists));
+                if let Some(path) = path.filter(|path| path != directory && self.is_user_file(path))
                 {
                     self.edit(Edit::Open(path));
                 }

@@ -8,7 +8,7 @@ use crate::components::figure::figure;
 use crate::components::parts::{button, choice, command, element, may_emit, prose, region, words};
 use crate::components::steps::FirstSteps;
 use crate::i18n::{Lang, shared, t};
-use crate::infra::address::{OWN_LESSON, progress};
+use crate::infra::address::{OWN_LESSON, offline_state, progress};
 use crate::lessons::{self, FIRST_STEPS, Step};
 use crate::playground::{Chapter, Entry, Lesson, LessonText, ProgressView, Typed};
 use crate::setups::Setup;
@@ -47,7 +47,7 @@ impl App {
             lang.text(shared::ALL_LESSONS),
             self.click(Msg::Leaf(Leaf::List)),
         );
-        let first_steps = html! { <FirstSteps {lang} on_type={self.calls.on_type.clone()} /> };
+        let first_steps = html! { <FirstSteps {lang} on_command={self.calls.on_command.clone()} on_line={self.calls.on_line.clone()} /> };
         let is_open = self.settings.is_presented
             || self.sidebar == Leaf::Lesson
             || (self.sidebar == Leaf::Current && !self.is_solved());
@@ -177,6 +177,10 @@ impl App {
             file.map(Msg::File)
         });
         let file = html! { <input class="unseen" type="file" accept=".json" {onchange} /> };
+        let start_over = (self.settings.lesson == 0 && self.has_acted()).then(|| {
+            let name = self.settings.lang.pick("처음부터", "Start over");
+            button("start-over", name, self.click(Msg::StartOver))
+        });
         let saved = format!("data:application/json,{}", progress(&self.solved));
         let setups = Setup::ALL.into_iter().chain([Setup::Acks]).map(|setup| {
             let class = if setup == Setup::Acks { "acks" } else { "" };
@@ -197,6 +201,7 @@ impl App {
                     "div",
                     "ways",
                     vec![
+                        start_over.unwrap_or_default(),
                         button(
                             "first-steps",
                             self.text(shared::STEPS),
@@ -212,13 +217,7 @@ impl App {
                         ),
                         html! { <a download="ottla.json" href={saved}>{ self.text(t("진도 저장", "Save progress")) }</a> },
                         // `boot.js` handles this button's clicks.
-                        words(
-                            "button",
-                            "keep-offline",
-                            self.settings
-                                .lang
-                                .pick("오프라인용으로 모두 저장", "Keep all offline"),
-                        ),
+                        html! { <button class="keep-offline" data-state={offline_state()}>{ self.settings.lang.pick("오프라인용으로 모두 저장", "Keep all offline") }</button> },
                         html! { <a class="class" href={format!("class.html?lang={}", self.settings.lang.tag())}>{ self.settings.lang.pick("학생 링크 확인", "Check a class") }</a> },
                         self.get_link(),
                     ],
@@ -249,7 +248,7 @@ impl App {
         let mut ways = vec![button(
             "",
             lang.pick("처음부터", "Start over"),
-            self.click(Msg::Lesson(number)),
+            self.click(Msg::StartOver),
         )];
         if !lesson.solution.is_empty() {
             let toggled = Help {
@@ -320,7 +319,7 @@ impl App {
             );
 
             // The examples lie inside their goal's item, so that the list has one for each goal.
-            let examples = if at == reached {
+            let examples = if at == reached && !progress.is_stuck {
                 self.examples(at)
             } else {
                 Html::default()
@@ -341,16 +340,17 @@ impl App {
             ));
         }
 
-        items.extend(progress.broken.map(|_| {
-            words(
-                "li",
-                "advice",
-                self.text(t(
-                    "규칙을 어겼습니다. 마지막 입력을 되돌리거나(undo) 타임라인에서 되감습니다.",
-                    "A rule was broken. Undo the last line, or rewind on the timeline.",
-                )),
-            )
-        }));
+        let advice = match progress.broken {
+            Some(_) => Some(t(
+                "규칙을 어겼습니다. 마지막 입력을 되돌리거나(undo) 타임라인에서 되감습니다.",
+                "A rule was broken. Undo the last line, or rewind on the timeline.",
+            )),
+            None => progress.is_stuck.then_some(t(
+                "이대로는 목표에 이를 수 없습니다. 마지막 입력을 되돌리거나(undo) 타임라인에서 되감습니다.",
+                "This goal can no longer be reached. Undo the last line, or rewind on the timeline.",
+            )),
+        };
+        items.extend(advice.map(|advice| words("li", "advice", self.text(advice))));
         html! { <ul class="goals" aria-live="polite">{ for items }</ul> }
     }
 
@@ -396,9 +396,14 @@ impl App {
     /// Renders the open goal in one line, for a phone that shows another pane than the lesson.
     pub(super) fn goal_line(&self) -> Option<Html> {
         let text = lessons::spoken(self.lesson.as_ref()?, self.settings.lang)?;
-        let reached = self.view.progress.as_ref()?.done_us.len();
+        let progress = self.view.progress.as_ref()?;
+        let reached = progress.done_us.len();
         let count = words("b", "", &format!("{}/{}", reached + 1, text.goals.len()));
-        let parts = vec![count, prose("span", text.goals.get(reached)?)];
+        let mut parts = vec![count, prose("span", text.goals.get(reached)?)];
+        if progress.is_stuck || progress.broken.is_some() {
+            let advice = self.settings.lang.pick("되돌려야 합니다", "Undo needed");
+            parts.push(words("b", "advice", advice));
+        }
         Some(choice(
             "goal-line",
             false,
@@ -408,10 +413,11 @@ impl App {
     }
 
     /// Renders the two hints for the lesson's next goal: first an idea, then the commands. If the
-    /// user has broken one of the lesson's rules, renders an undo button instead.
+    /// user has broken one of the lesson's rules or gone past the goal, renders an undo button
+    /// instead.
     fn hints(&self, lesson: &Lesson, text: &LessonText, progress: &ProgressView) -> Vec<Html> {
         let help = self.help;
-        if progress.broken.is_some() {
+        if progress.broken.is_some() || progress.is_stuck {
             return vec![self.undo_button("next go undo")];
         }
         let Some(thought) = text.hints.get(help.goal) else {

@@ -186,7 +186,7 @@ impl App {
         let view = self.view.clone();
         let now_us = self.now_us;
         let on_select = self.calls.on_select.clone();
-        let on_type = self.calls.on_type.clone();
+        let on_type = self.calls.on_command.clone();
         let selected = self.selected.clone();
         let history = self.history.clone();
         let annotations = self.annotations.clone();

@@ -1,5 +1,7 @@
 //! The open terminals, the list of minimized ones, and the input from buttons.
 
+use std::ops::Range;
+
 use web_sys::Element;
 use yew::prelude::*;
 
@@ -9,7 +11,7 @@ use crate::components::terminal::{Terminal, Typed};
 use crate::i18n::{Text, shared, t};
 use crate::infra::address::{media, window};
 use crate::infra::document::set_variable;
-use crate::lessons::Step;
+use crate::lessons::{Step, part_to_change, steps};
 use crate::link::Command;
 use crate::playground::{self, Input, TerminalView};
 use crate::{clients, opening};
@@ -299,7 +301,7 @@ impl App {
     }
 
     /// Switches to a terminal whose program shows a prompt, unless the active one does.
-    fn activate_program(&mut self) {
+    pub(super) fn activate_program(&mut self) {
         let terminals = self
             .view
             .terminals
@@ -323,15 +325,16 @@ impl App {
                 text,
             });
         }
-        self.put_at_prompt(text);
+        self.put_at_prompt(text, None);
     }
 
-    fn put_at_prompt(&mut self, text: String) {
+    fn put_at_prompt(&mut self, text: String, selected: Option<Range<usize>>) {
         self.serial += 1;
         self.typed = Some(Typed {
             serial: self.serial,
             terminal: self.active,
             text: text.into(),
+            selected,
         });
     }
 
@@ -350,7 +353,12 @@ impl App {
         if media(PHONE) {
             self.pane = Pane::Terminal;
         }
-        self.put_at_prompt(text);
+        let solution = self
+            .lesson
+            .as_ref()
+            .map(|lesson| steps(lesson, Some(self.help.goal)));
+        let selected = part_to_change(&text, &solution.unwrap_or_default());
+        self.put_at_prompt(text, selected);
     }
 
     /// Types one line of a lesson's solution into the terminal that the step names. The lines `^C`

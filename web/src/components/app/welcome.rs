@@ -26,10 +26,9 @@ impl App {
     /// affects the page's layout. Commands from the buttons that kill and start brokers do not
     /// count, since their output needs little room.
     pub(super) fn has_typed_command(&self) -> bool {
-        let mut inputs = self
-            .kept
-            .iter()
-            .flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
+        let work = self.work.borrow();
+        let all = work.branches.iter().flat_map(|all| &all.current.inputs);
+        let mut inputs = all.skip(self.setup_inputs);
         self.is_first_screen()
             && inputs.any(
                 |entry| matches!(&entry.input, Input::Line { text, .. } if !is_button_command(text) && !["undo", "clear"].contains(&text.trim())),
@@ -124,7 +123,7 @@ impl App {
     /// settings. Returns `None` if another scenario is running, or the user has altered the
     /// demonstration.
     pub(super) fn acks_caption(&self) -> Option<(Caption, Vec<Html>)> {
-        let is_own = self.kept.as_ref()?.at_us == self.begun_us;
+        let is_own = self.work.borrow().branches.is_some() && !self.has_acted();
         if !is_own || (self.settings.lesson, self.settings.setup) != (0, Setup::Acks) {
             return None;
         }

@@ -4,44 +4,26 @@ use std::mem::take;
 use std::rc::Rc;
 use std::time::Duration;
 
-use yew::platform::spawn_local;
 use yew::platform::time::sleep;
 use yew::prelude::*;
 
-use super::{App, Help, Msg, Pane, REDUCED_MOTION, State};
+use super::{App, Help, Msg, REDUCED_MOTION, State};
 use crate::components::sketch;
-use crate::i18n::{Lang, shared};
-use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media};
+use crate::i18n::Lang;
+use crate::infra::address::{self, OWN_LESSON, Tab, media};
 use crate::infra::frame::{after_frame, now_ms};
 use crate::infra::worker::{Arrival, Engine};
-use crate::infra::{document, files, work};
+use crate::infra::{document, files};
 use crate::layout::NARROW;
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Looked, Report};
 use crate::playground::own_files::FileRequest;
-use crate::playground::{EdgeView, FlightView, Guide, Input, Sheet, View};
+use crate::playground::{Branches, EdgeView, FlightView, Guide, Sheet, View};
 use crate::setups::Setup;
 use crate::{attached, pace};
 
-/// The interval at which running programs' work is saved for a reload, in virtual µs.
-const SAVE_US: u64 = 2_000_000;
-/// A reload replays so much time after the last input at most, so that it stays quick.
-const RESUMED_US_MAX: u64 = 600_000_000;
 /// The terminals in which a lesson's setup runs programs that the student need not watch.
 const BACKGROUND_TERMINALS: std::ops::Range<u8> = 4..8;
-
-/// Names what the saved work of `lesson` belongs to, besides that number: the file of a visitor's
-/// own lesson, or the scenario.
-pub(super) fn subject_of_work(
-    settings: &Settings,
-    lesson: u8,
-    own_lesson: Option<&str>,
-) -> Option<String> {
-    match (lesson, own_lesson) {
-        (0, None) => Some(format!("{} {}", settings.setup.tag(), settings.seed)),
-        _ => own_lesson.map(str::to_owned),
-    }
-}
 
 impl App {
     /// Starts the playground's engine in a new web worker, and sends it the stored files. Any
@@ -76,36 +58,8 @@ impl App {
     pub(super) fn mark_solved(&mut self, lesson: u8) {
         if lesson != OWN_LESSON && !self.solved.contains(&lesson) {
             self.solved.push(lesson);
-            address::remember_solved(&self.solved);
+            address::merge_solved(&mut self.solved);
         }
-    }
-
-    /// Starts a new simulation with the lesson of this number, or with the selected scenario if it
-    /// is 0.
-    pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
-        self.settings.lesson = lesson;
-        self.settings.reruns = false;
-        if [self.settings.tab, self.home_tab()]
-            .iter()
-            .any(|tab| matches!(tab, Tab::Streams | Tab::Connect | Tab::Sql))
-        {
-            self.settings.tab = self.home_tab();
-        }
-
-        self.pane = if lesson == 0 {
-            Pane::Stage
-        } else {
-            Pane::Steps
-        };
-        self.is_playing |= !media(REDUCED_MOTION);
-        self.recording = None;
-        self.lesson = None;
-        self.no_lesson = None;
-        self.resumes = false;
-        self.guide = Guide::default();
-        address::bring("", self.own_lesson.as_deref());
-        self.settings.apply(self.settings.lang.text(shared::TITLE));
-        self.begin(ctx);
     }
 
     /// Shows the `reason` why a lesson's file was rejected, and starts the playground without a
@@ -142,6 +96,9 @@ impl App {
         } else {
             &Command::Pause
         });
+        if !is_playing {
+            self.save();
+        }
     }
 
     /// Tells whether the open lesson is solved: all its goals are reached, and it has not been
@@ -211,7 +168,7 @@ impl App {
             Arrival::Broken(reason) => {
                 // A crashed engine gets no further commands.
                 self.engine = None;
-                self.state = match self.kept.take() {
+                self.state = match self.work.borrow_mut().branches.take() {
                     Some(kept) if self.state == State::Running => State::Failed {
                         now_us: self.now_us,
                         reason,
@@ -256,42 +213,15 @@ impl App {
                 self.tempo = tempo;
                 self.rest.disturb(now_ms());
             }
-            Arrival::Report(Report::Began(recording)) => {
-                // Another branch of the same world has the same setup.
-                if self.begun_us == u64::MAX {
-                    self.setup_inputs = if self.recording.is_some() {
-                        0
-                    } else {
-                        recording.inputs.len()
-                    };
-                    self.begun_us = if self.recording.is_some() {
-                        lesson_start_us(&recording)
-                    } else {
-                        recording.at_us
-                    };
+            Arrival::Report(Report::Began(branches)) => self.note_beginning(branches),
+            Arrival::Report(Report::Forked(others)) => {
+                if let Some(branches) = &mut self.work.borrow_mut().branches {
+                    branches.others = others;
                 }
-
-                // The goals that the last world has reached are not those of this one.
-                Rc::make_mut(&mut self.view).progress = None;
-                self.waiting = None;
-                self.kept = Some(recording);
-                self.save_recording(0);
+                return false;
             }
             Arrival::Report(Report::Next(after, next)) => {
-                let is_of_visitor = !matches!(next.input, Input::Python { .. });
-                if let Some(kept) = &mut self.kept {
-                    kept.inputs.truncate(after as usize);
-                    kept.at_us = next.at_us;
-                    kept.inputs.push(next);
-                }
-
-                if !is_of_visitor {
-                    return false;
-                }
-                self.save_recording(0);
-
-                // At a reload an older link in the address would win over the work.
-                address::bring("", self.own_lesson.as_deref());
+                self.keep_input(after as usize, next);
                 return false;
             }
             Arrival::Report(Report::Looked(looked)) => {
@@ -313,35 +243,22 @@ impl App {
                 if take(&mut self.resumes) {
                     self.minimizes_others =
                         self.settings.lesson == 0 && self.settings.setup != Setup::Nothing;
-                    self.play(!media(REDUCED_MOTION));
+                    self.has_paused = matches!(self.recording, Some((_, Some(_))));
+                    self.play(!self.has_paused && !media(REDUCED_MOTION));
                 }
             }
-            Arrival::Report(Report::Recorded(recording)) => {
-                address::bring(&recording, self.own_lesson.as_deref());
-                self.warn_of_shared_files();
-                let has_copied = ctx.link().callback(Msg::Copied);
-                spawn_local(async move { has_copied.emit(address::copy().await) });
-            }
+            Arrival::Report(Report::Recorded(recording)) => self.copy_link(&recording),
             // The link is of no use: the page begins as it would without one.
             Arrival::Report(Report::Refused) => {
-                self.recording = None;
-                self.is_link_refused = !take(&mut self.resumes);
-                self.is_playing = !media(REDUCED_MOTION);
-                self.begin(ctx);
+                self.is_link_refused = true;
+                address::bring(&address::fragment("", self.own_lesson.as_deref()), false);
+                self.open_address(ctx, self.settings);
+            }
+            Arrival::Report(Report::Lesson(_)) if self.offered.is_some() => {
+                let file = self.offered.take();
+                self.open(ctx, OWN_LESSON, self.settings.setup, file);
             }
             Arrival::Report(Report::Lesson(lesson)) => {
-                if let Some(offered) = self.offered.take() {
-                    address::bring("", Some(&offered));
-                    self.own_lesson = Some(offered);
-                    self.recording = None;
-                    self.no_lesson = None;
-                    self.settings.lesson = OWN_LESSON;
-                    self.is_trusted = false;
-                    self.settings.apply(self.settings.lang.text(shared::TITLE));
-                    self.forget();
-                    self.begun_us = self.kept.as_ref().map_or(0, lesson_start_us);
-                }
-
                 self.guide =
                     Guide::parse(&self.lesson_file, lesson.goals.len()).unwrap_or_else(|fault| {
                         self.no_lesson = Some(fault);
@@ -361,31 +278,25 @@ impl App {
         true
     }
 
-    /// Saves the playground session's recorded inputs in the browser, so that they survive a
-    /// reload. The saved session ends at its last input, or at the simulated time `until_us` if
-    /// that is later.
-    fn save_recording(&mut self, until_us: u64) {
-        let Some(mut kept) = self.kept.clone() else {
-            return;
-        };
-        self.saved_us = until_us;
-        kept.at_us = until_us.clamp(kept.at_us, kept.at_us.saturating_add(RESUMED_US_MAX));
+    /// Takes over the inputs of a world that has begun, or of another branch of it.
+    fn note_beginning(&mut self, branches: Branches) {
+        let recording = &branches.current;
+        // Another branch of the same world has the same setup.
+        if self.begun_us == u64::MAX {
+            (self.setup_inputs, self.begun_us) = match self.recording {
+                Some(_) => (0, lesson_start_us(recording)),
+                None => (recording.inputs.len(), recording.at_us),
+            };
+        }
 
-        // A lesson whose file did not load has the first screen's world.
-        let lesson = if lesson_start_us(&kept) > 0 {
-            self.settings.lesson
-        } else {
-            0
-        };
-        // A scenario that the visitor has only watched begins anew.
-        let recording = if lesson != 0 || self.has_acted() {
-            kept.to_text()
-        } else {
-            String::new()
-        };
-        work::set_trusted(self.is_trusted && self.offered.is_none());
-        let subject = subject_of_work(&self.settings, lesson, self.own_lesson.as_deref());
-        work::write(lesson, subject.as_deref(), &recording);
+        // The goals that the last world has reached are not those of this one.
+        Rc::make_mut(&mut self.view).progress = None;
+        self.waiting = None;
+        let mut work = self.work.borrow_mut();
+        self.own_from_us = if work.is_trusted { 0 } else { u64::MAX };
+        work.branches = Some(branches);
+        drop(work);
+        self.save();
     }
 
     /// Resets the page's selections and lesson state for a new simulation.
@@ -422,13 +333,7 @@ impl App {
         // First, since a new speed ends a replay.
         self.send(&Command::Speed(pace::speed(self.exponent)));
         let is_begun = self.recording.is_some();
-        if !is_begun {
-            self.is_trusted = self.own_lesson.is_none();
-            // Late reports of the last world must not be stored as this one's work.
-            self.kept = None;
-        }
-
-        self.send_file_request(&FileRequest::Trust(self.is_trusted));
+        self.send_file_request(&FileRequest::Trust(self.work.borrow().is_trusted));
         match self.recording.clone() {
             _ if self.settings.is_attached => {}
             Some((recording, until_us)) => {
@@ -469,6 +374,7 @@ impl App {
     /// Updates the simulated time and network traffic that the page shows. `flights` are the
     /// messages drawn individually. `edges` summarises the other traffic as message counts.
     fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
+        self.keep_time(now_us);
         self.now_us = now_us;
         self.flights = Rc::new(flights);
         self.edges = Rc::new(edges);
@@ -476,9 +382,8 @@ impl App {
 
     /// Tells whether the user has done anything in the current simulation.
     pub(super) fn has_acted(&self) -> bool {
-        self.kept
-            .as_ref()
-            .is_some_and(|kept| kept.inputs.len() > self.setup_inputs)
+        let branches = &self.work.borrow().branches;
+        matches!(branches, Some(all) if all.current.inputs.len() > self.setup_inputs)
     }
 
     /// Returns the topic that the playground's user worked with most recently.
@@ -561,7 +466,6 @@ impl App {
             .as_ref()
             .map_or(0, |progress| progress.done_us.len());
         if goal != self.help.goal {
-            self.save_recording(view.now_us);
             self.help = Help {
                 goal,
                 hints: 0,
@@ -569,8 +473,6 @@ impl App {
                 ..self.help
             };
             after_frame(Callback::from(|()| document::reveal_goal()));
-        } else if self.is_playing && view.now_us > self.saved_us + SAVE_US {
-            self.save_recording(view.now_us);
         }
 
         let is_same = View {
@@ -585,7 +487,9 @@ impl App {
         }
 
         // Watching the solution of another learner solves nothing.
-        if self.is_solved() && !self.settings.reruns {
+        let progress = self.view.progress.as_ref();
+        let solved_us = progress.and_then(|progress| progress.done_us.last().copied());
+        if self.is_solved() && solved_us > Some(self.own_from_us) {
             self.mark_solved(self.settings.lesson);
         }
         self.ask();

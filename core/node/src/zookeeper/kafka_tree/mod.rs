@@ -6,10 +6,12 @@
 
 mod acls;
 mod configs;
+mod controller;
 mod unapplied;
 mod verdicts;
 mod znodes;
 
+pub use self::controller::ControllerZnodes;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -139,8 +141,12 @@ fn is_in_subtree(path: &str, root: &str) -> bool {
 
 /// Returns the znode changes that make `tree` mirror the cluster metadata `after`, including the
 /// removal of stale znodes.
-pub(crate) fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
-    let changes = changes(None, after);
+pub(crate) fn everything(
+    tree: &Tree,
+    after: &Published,
+    controller: ControllerZnodes,
+) -> Vec<Change> {
+    let changes = changes(None, after, controller);
     let mut wanted = BTreeSet::new();
     for change in &changes {
         let Change::Put { path, .. } = change else {
@@ -200,8 +206,8 @@ pub(crate) fn left(tree: &Tree) -> Vec<String> {
 mod tests;
 
 /// Returns the path and the data of each znode in which ZooKeeper's clients see this metadata.
-pub fn znodes(metadata: &Published) -> Vec<(String, Bytes)> {
-    let changes = changes(None, metadata).into_iter();
+pub fn znodes(metadata: &Published, controller: ControllerZnodes) -> Vec<(String, Bytes)> {
+    let changes = changes(None, metadata, controller).into_iter();
     let znodes = changes.filter_map(|change| match change {
         Change::Put { path, data } => Some((path, data)),
         Change::Remove { .. } | Change::Move { .. } => None,

@@ -22,6 +22,7 @@ use crate::zookeeper::error::Code;
 #[derive(Default)]
 struct Tree {
     image: Option<MetadataImage>,
+    controller: super::ControllerZnodes,
     znodes: BTreeMap<String, String>,
 }
 
@@ -49,7 +50,8 @@ impl Tree {
             balance: None,
         };
 
-        for change in changes(self.image.as_ref(), &published) {
+        self.controller = self.controller.after(&published);
+        for change in changes(self.image.as_ref(), &published, self.controller) {
             match change {
                 Change::Put { path, data } => {
                     self.znodes

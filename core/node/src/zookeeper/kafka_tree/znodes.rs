@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::configs::{DEFAULT, of_clients};
-use super::{Change, acls, unapplied};
+use super::{Change, ControllerZnodes, acls, unapplied};
 use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage,
     PartitionRegistration, Published, TopicImage,
@@ -31,7 +31,11 @@ const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Returns the changes that update Kafka's znodes from the metadata `before` to `after`. If
 /// `before` is `None`, the changes write every znode.
-pub(crate) fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
+pub(crate) fn changes(
+    before: Option<&MetadataImage>,
+    after: &Published,
+    controller: ControllerZnodes,
+) -> Vec<Change> {
     let image = &after.image;
     let empty = MetadataImage::default();
     let everything = MetadataDelta::everything(image);
@@ -49,7 +53,7 @@ pub(crate) fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<
         }
     };
 
-    controller_changes(after, &mut changes);
+    changes.extend(controller.changes());
     for id in &delta.brokers_changed {
         let path = format!("/brokers/ids/{id}");
         changes.push(match image.broker(*id).filter(|broker| !broker.fenced) {
@@ -127,36 +131,11 @@ fn reassignments_changed(
 }
 
 /// Builds the change that creates a znode or sets its data.
-fn put(path: impl Into<String>, data: String) -> Change {
+pub(super) fn put(path: impl Into<String>, data: String) -> Change {
     Change::Put {
         path: path.into(),
         data: data.into(),
     }
-}
-
-/// Appends the updates that bring the znodes `/controller` and `/controller_epoch` in line with the
-/// metadata `after`. Old clients send controller requests to the broker in `/controller`. If the
-/// active controller is no broker, a broker that forwards those requests is named instead.
-fn controller_changes(after: &Published, changes: &mut Vec<Change>) {
-    let image = &after.image;
-    let is_broker = image
-        .broker(after.leader_id)
-        .is_some_and(|broker| !broker.fenced);
-    let id = if is_broker {
-        after.leader_id
-    } else {
-        image.first_unfenced_id()
-    };
-    changes.push(match id {
-        -1 => Change::Remove {
-            path: "/controller".to_owned(),
-        },
-        id => put(
-            "/controller",
-            format!(r#"{{"version":1,"brokerid":{id},"timestamp":"0"}}"#),
-        ),
-    });
-    changes.push(put("/controller_epoch", after.epoch.to_string()));
 }
 
 /// Returns the JSON of a broker's znode. Its timestamp is 0, since the metadata has none.

@@ -285,7 +285,9 @@ fn entries_that_an_earlier_release_has_stored_are_set_aside() {
         |draft: &Draft, path: &str| draft.tree().get(path).and_then(|znode| znode.data.clone());
     // The second round must not take the mirrored znode for a stored one.
     for _ in 0..2 {
-        for change in kafka_tree::everything(draft.tree(), &server.node.published) {
+        for change in
+            kafka_tree::everything(draft.tree(), &server.node.published, Default::default())
+        {
             draft.mirror(change);
         }
 
