@@ -3,6 +3,7 @@
 //   node bench/page/numbers.mjs [DIST] [FIRST_LOAD_BYTES]
 //
 // THROTTLE=4 makes the page's own thread as many times slower, as Chromium's developer tools do; workers keep their speed.
+// OTTLA_TEST_ONLY chooses measurements by the names of their functions.
 import { readFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
 import { BROKER, DIST, LAPTOP, input, launch, open, says, type } from "../../tests/browser/page.mjs";
@@ -97,7 +98,7 @@ async function frames(browser, url) {
   }
   for (let terminal = 0; terminal < 4; terminal++) {
     if (terminal > 0) await page.locator(".terminals .more").last().click();
-    const field = page.locator(".terminal").nth(terminal).locator("input");
+    const field = page.locator(".terminal").nth(terminal).locator("textarea");
     // Nobody waits for an answer: each record is a message.
     await field.fill(produce(1_000_000, 200, 0));
     await field.press("Enter");
@@ -187,6 +188,32 @@ async function longPlay(browser, url) {
   await hour.close();
 }
 
+/** From a reload to the running cluster: an empty one, and ten minutes of work. */
+async function reopening(browser, url) {
+  const reload = async (page, minutes) => {
+    const times = [];
+    for (let round = 0; round < VISITS; round++) {
+      const began = performance.now();
+      await page.reload({ waitUntil: "commit" });
+      await page.waitForFunction((ms) => document.querySelector(".app:not(.awaited, .paused) .timeline input")?.value >= ms, minutes * 60_000);
+      times.push(performance.now() - began);
+    }
+    await page.context().close();
+    return percentile(times, 0.5);
+  };
+  const empty = await reload(await visit(browser, url), 0);
+
+  const page = await visit(browser, url);
+  await page.locator(".speed input").fill("20");
+  for (let minute = 1; minute <= 10; minute++) {
+    await type(page, `seq 20 | kafka-console-producer.sh --bootstrap-server ${BROKER} --topic work`);
+    await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic work --group mine --from-beginning --max-messages 20`);
+    await page.waitForFunction((ms) => document.querySelector(".timeline input").value >= ms, minute * 60_000);
+  }
+  const worked = await reload(page, 10);
+  row("reopening ten minutes of work, beside an empty start", "≤ 3 ×", `${ms(worked)} / ${ms(empty)} = ${(worked / empty).toFixed(1)} ×`);
+}
+
 /** What the largest of the browser's pages has for itself, in megabytes. */
 async function memory(browser) {
   const session = await browser.newBrowserCDPSession();
@@ -202,7 +229,7 @@ const server = await serve(DIST);
 const browser = await launch();
 try {
   if (process.argv[3]) row("first load, brotli", "≤ 3,000,000 bytes", `${Number(process.argv[3]).toLocaleString("en")} bytes`);
-  for (const measure of [firstCommand, firstKill, frames, throughput, longPlay]) await measure(browser, server.url);
+  for (const measure of [firstCommand, firstKill, frames, throughput, longPlay, reopening]) if (measure.name.match(process.env.OTTLA_TEST_ONLY ?? "")) await measure(browser, server.url);
   const throttled = THROTTLE === 1 ? "not throttled" : `the page's thread ${THROTTLE} times slower`;
   console.log(`\nHeadless Chromium ${browser.version()} without a GPU, ${cpus().length} cores (${cpus()[0].model.trim()}) with a load of ${loadavg()[1].toFixed(1)}, ${throttled}.\n`);
   console.log("| what | wanted | measured |\n|---|---|---|");

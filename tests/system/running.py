@@ -52,7 +52,7 @@ class Queries(Pipelines):
     def is_reported(self, error: re.Pattern[str]) -> bool:
         return error.search(self.ksql("SHOW QUERIES EXTENDED;")) is not None
 
-    def capture(self, topic: str, *changes: tuple[str, str | None]) -> None:
+    def write_changes(self, topic: str, *changes: tuple[str, str | None]) -> None:
         """Writes each table's row of a key as the connector would, or its TRUNCATE without a key."""
         producer = Producer({"bootstrap.servers": self.node.broker})
         for table, key in changes:
@@ -66,7 +66,7 @@ class Queries(Pipelines):
 
     def test_a_truncate_takes_its_tables_rows_from_every_result(self) -> None:
         self.node.tool("topics --create --topic both --partitions 2")
-        self.capture("both", ("a", "1"), ("b", "2"), ("a", "4"))
+        self.write_changes("both", ("a", "1"), ("b", "2"), ("a", "4"))
         self.ksql(
             """CREATE TABLE shared (id STRING PRIMARY KEY, v INT)
             WITH (KAFKA_TOPIC='both', VALUE_FORMAT='JSON');
@@ -77,7 +77,7 @@ class Queries(Pipelines):
         )
         self.becomes([[3]], self.rows, "SELECT n FROM counted")
 
-        self.capture("both", ("a", None), ("a", "3"))
+        self.write_changes("both", ("a", None), ("a", "3"))
         for table in ("shared", "kept"):
             self.becomes(
                 [["2"], ["3"]], self.rows, f"SELECT id FROM {table} ORDER BY id"
@@ -95,7 +95,7 @@ class Queries(Pipelines):
             f"""CREATE TABLE routed (id STRING PRIMARY KEY, v INT)
             WITH (KAFKA_TOPIC='routed', VALUE_FORMAT='JSON', PARTITIONS=2); {create}"""
         )
-        self.capture("routed", ("a", "1"), ("a", None), ("a", "2"))
+        self.write_changes("routed", ("a", "1"), ("a", None), ("a", "2"))
         until(
             "the query names its cure",
             partial(self.is_reported, re.compile("truncated.*DELETE TOPIC")),
