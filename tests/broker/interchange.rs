@@ -63,7 +63,7 @@ fn dynamic_listeners_and_connection_limits_go_on_acting() {
         peer.bootstrap()
     );
     run(java(
-        "kafka.admin.ConfigCommand",
+        "org.apache.kafka.tools.ConfigCommand",
         &Vec::from_iter(alter.split(' ')),
     ))
     .ok();

@@ -9,7 +9,7 @@ import { BROKER, DIST, LAPTOP, code, launch, open, openLesson, says, type } from
 import { serve } from "./serve.mjs";
 
 /** Files that are not the playground's, or are kept only once they have been needed. */
-const ELSEWHERE = /^((console|editor|python)\/.*|engine-parts.*|offline\.js|preview\.png|fonts\/OFL\.txt|.*\.br)$/;
+const ELSEWHERE = /^((console|docs|editor|python)\/.*|engine-parts.*|offline\.js|preview\.png|fonts\/OFL\.txt|.*\.br)$/;
 
 const host = await mkdtemp(join(tmpdir(), "ottla-"));
 await symlink(DIST, join(host, "kafka"));

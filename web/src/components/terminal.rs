@@ -22,6 +22,9 @@ const KEY_CODE_COMPOSING: u32 = 229;
 /// The log follows its newest line while it is scrolled up by less than this.
 const FOLLOWS_PX: i32 = 40;
 
+/// In a narrow terminal a longer line takes the room of its prompt.
+const LONG_LINE: usize = 60;
+
 /// The exit code after Ctrl C.
 const INTERRUPTED: i32 = 130;
 
@@ -223,7 +226,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
             <div class="log" ref={log} {onscroll} role="log" aria-live="polite" {tabindex} aria-label={lang.terminal(id)}>
                 { for lines }
             </div>
-            { element("div", "entry", entry) }
+            { element("div", if line.len() > LONG_LINE { "entry long" } else { "entry" }, entry) }
             { element("div", "keys", TOUCH_KEYS.iter().map(|(name, act)| button("", name, keys.on(*act))).collect()) }
         </div>
     }

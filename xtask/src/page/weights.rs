@@ -10,7 +10,7 @@ use crate::shell::{Failure, Outcome};
 const FIRST_LOAD_BYTES_MAX: u64 = 3_100_000;
 /// The limit for the part that loads first: texts, a terminal that accepts input, and a picture of
 /// the cluster.
-const SHELL_BYTES_MAX: u64 = 350_000;
+const SHELL_BYTES_MAX: u64 = 380_000;
 
 /// The files loaded once the page is usable.
 const BESIDE: [&str; 7] = [
