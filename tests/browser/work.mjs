@@ -207,6 +207,27 @@ const TESTS = {
     await prints(page, "changed");
   },
 
+  async "a checkpoint that was emptied"(page, url) {
+    await page.goto(`${url}?lang=en&lesson=34`);
+    const reaches = (/** @type {number} */ goals) => page.locator(".goals .done").nth(goals - 1).waitFor();
+    const stop = () => input(page).press("Control+c").then(() => page.locator(".running:empty").waitFor({ state: "attached" }));
+    const addLine = () => type(page, `echo tea | kafka-console-producer.sh --bootstrap-server ${BROKER} --topic lines`);
+    await page.locator(".goals li").first().waitFor();
+    await type(page, "sed -i 's/\\[line\\]/line.split()/' batches.py; python batches.py");
+    await reaches(2);
+    await stop();
+    await addLine();
+    await reaches(3);
+    await type(page, "echo '{}' > checkpoint.json; python batches.py");
+    await log(page).getByText("batch [0, 4)").waitFor();
+    await stop();
+    await addLine();
+    await page.locator(".topic .cell").nth(4).waitFor();
+    assert.equal(await page.locator(".solved").count(), 0);
+    await type(page, "python batches.py");
+    await page.locator(".solved").waitFor();
+  },
+
   async "a command beside a producer"(page) {
     await page.locator(".first-steps").click();
     for (const text of ["kafka-console-producer.sh", "kafka-console-consumer.sh", "A:coffee"]) {
