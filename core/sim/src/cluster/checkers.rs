@@ -270,10 +270,14 @@ impl Scenario {
             .iter()
             .chain(&known.elr)
             .filter(|node| self.is_registered(**node));
-        let end_of = if self.shape.syncs_first {
-            Partition::durable_end
-        } else {
-            Partition::log_end_offset
+        // After a truncation a replica no longer counts its journaled records as durable, although
+        // the journal keeps them until the next sync.
+        let end_of = |replica: &Partition<_>| {
+            if self.shape.syncs_first && !replica.log().has_unsynced_truncation() {
+                replica.durable_end()
+            } else {
+                replica.log_end_offset()
+            }
         };
         let ends: Vec<_> = electable
             .filter_map(|node| Some((*node, end_of(self.replica(*node, id)?))))
