@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import threading
 import time
 import unittest
@@ -10,8 +11,29 @@ from typing import Any
 import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
 from copies import mirror
-from harness import OTTLA, PATIENCE_S, Node, address, folder, has, lacks, three, until, voters
-from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, struct, texts
+from harness import (
+    OTTLA,
+    PATIENCE_S,
+    Node,
+    address,
+    folder,
+    has,
+    lacks,
+    three,
+    until,
+    voters,
+)
+from pipelines import (
+    COPY,
+    TEXT,
+    Bucket,
+    Pipelines,
+    Postgres,
+    broker,
+    send,
+    struct,
+    texts,
+)
 from readers import Readers, column
 
 QUERIES = """
@@ -43,11 +65,16 @@ class Upgrades(unittest.TestCase):
         self.upgrade(False)
 
     def upgrade(self, is_static: bool) -> None:
-        nodes = three(self.enterContext(folder()), is_static, binary=os.environ["OTTLA_RELEASED"])
+        nodes = three(
+            self.enterContext(folder()), is_static, binary=os.environ["OTTLA_RELEASED"]
+        )
         nodes[0].tool(
             "topics --create --topic t --partitions 6 --replication-factor 3 --config min.insync.replicas=2"
         )
-        client = {"bootstrap.servers": ",".join(node.broker for node in nodes), "log_level": 0}
+        client = {
+            "bootstrap.servers": ",".join(node.broker for node in nodes),
+            "log_level": 0,
+        }
         producer, is_done, outcomes = (
             Producer({**client, "enable.idempotence": True}),
             threading.Event(),
@@ -58,7 +85,10 @@ class Upgrades(unittest.TestCase):
             number = 0
             while not is_done.wait(0.0002):
                 producer.produce(
-                    "t", str(number), str(number), on_delivery=lambda error, _: outcomes.append(error)
+                    "t",
+                    str(number),
+                    str(number),
+                    on_delivery=lambda error, _: outcomes.append(error),
                 )
                 producer.poll(0)
                 number += 1
@@ -85,17 +115,31 @@ class Upgrades(unittest.TestCase):
         consumer = Consumer({**client, "group.id": "g", "enable.auto.commit": False})
         partitions = [TopicPartition("t", index, 0) for index in range(6)]
         consumer.assign(partitions)
-        stored = sum(consumer.get_watermark_offsets(partition)[1] for partition in partitions)
-        read = sorted(int(record.value()) for record in consumer.consume(stored, PATIENCE_S))
-        self.assertTrue(read == list(range(len(outcomes))), f"{len(read)} of {len(outcomes)} records")
+        stored = sum(
+            consumer.get_watermark_offsets(partition)[1] for partition in partitions
+        )
+        read = sorted(
+            int(record.value()) for record in consumer.consume(stored, PATIENCE_S)
+        )
+        self.assertTrue(
+            read == list(range(len(outcomes))),
+            f"{len(read)} of {len(outcomes)} records",
+        )
         print(f"{len(read)} records, each once")
 
 
 class Parts(Pipelines):
     def test_connectors_go_on(self) -> None:
-        server, bucket, other = Postgres(self.place), Bucket(self.place), broker(self.place, 2)
+        server, bucket, other = (
+            Postgres(self.place),
+            Bucket(self.place),
+            broker(self.place, 2),
+        )
         self.addCleanup(server.stop)
-        source, target = server.database("CREATE TABLE a (id int PRIMARY KEY)"), server.database()
+        source, target = (
+            server.database("CREATE TABLE a (id int PRIMARY KEY)"),
+            server.database(),
+        )
         self.worker.connectors = {
             "capture": source.capture(),
             "copy": {
@@ -105,11 +149,19 @@ class Parts(Pipelines):
                 "table.name.format": "a",
                 "auto.create": True,
             },
-            "file": {**TEXT, "connector.class": "FileStreamSource", "file": "lines", "topic": "lines"},
+            "file": {
+                **TEXT,
+                "connector.class": "FileStreamSource",
+                "file": "lines",
+                "topic": "lines",
+            },
             "objects": bucket.sink("lines"),
             "mirror": mirror("Source", other, self.node, "t"),
         }
-        for binary, wanted in [(os.environ["OTTLA_RELEASED"], ["1"]), (OTTLA, ["1", "2"])]:
+        for binary, wanted in [
+            (os.environ["OTTLA_RELEASED"], ["1"]),
+            (OTTLA, ["1", "2"]),
+        ]:
             self.worker.stop().command[0] = binary
             source.sql(f"INSERT INTO a VALUES ({wanted[-1]})")
             (self.place.path / "lines").write_text("\n".join([*wanted, ""]))
@@ -121,21 +173,41 @@ class Parts(Pipelines):
             }
             self.worker.start()
             self.becomes(source.rows("a"), target.rows, "a")
-            self.assertEqual(len(texts(self.node, f"{source.name}.public.a")), len(wanted))
+            self.assertEqual(
+                len(texts(self.node, f"{source.name}.public.a")), len(wanted)
+            )
             self.becomes(wanted, bucket.lines, "lines")
             self.becomes(wanted, texts, self.node, "old.t")
 
     def test_polls_go_on_from_their_offsets(self) -> None:
         server = Postgres(self.enterContext(folder()))
         self.addCleanup(server.stop)
-        source = server.database("CREATE TABLE a (id serial, at timestamptz NOT NULL DEFAULT now())")
+        source = server.database(
+            "CREATE TABLE a (id serial, at timestamptz NOT NULL DEFAULT now())"
+        )
         target = server.database()
-        modes = {"number": "incrementing", "time": "timestamp", "both": "timestamp+incrementing"}
-        columns = {"incrementing.column.name": "id", "timestamp.column.name": "at", "poll.interval.ms": 100}
+        modes = {
+            "number": "incrementing",
+            "time": "timestamp",
+            "both": "timestamp+incrementing",
+        }
+        columns = {
+            "incrementing.column.name": "id",
+            "timestamp.column.name": "at",
+            "poll.interval.ms": 100,
+        }
         polled = {**source.jdbc("Source"), **columns}
         self.worker.connectors = {
-            **{f"{name}a": {**polled, "mode": mode, "topic.prefix": name} for name, mode in modes.items()},
-            "query": {**polled, "mode": "incrementing", "query": "SELECT * FROM a", "topic.prefix": "query"},
+            **{
+                f"{name}a": {**polled, "mode": mode, "topic.prefix": name}
+                for name, mode in modes.items()
+            },
+            "query": {
+                **polled,
+                "mode": "incrementing",
+                "query": "SELECT * FROM a",
+                "topic.prefix": "query",
+            },
         }
         topics = list(self.worker.connectors)
         self.worker.connectors["rows"] = {
@@ -156,10 +228,15 @@ class Parts(Pipelines):
 
 class Tables(Readers):
     def test_tables_go_on_with_their_columns(self) -> None:
-        field = {"name": "made", "type": {"type": "long", "logicalType": "timestamp-micros"}}
+        field = {
+            "name": "made",
+            "type": {"type": "long", "logicalType": "timestamp-micros"},
+        }
         records: dict[str, str | bytes] = {
             "avro": self.avro("avro-value", [field], {"made": 7}),
-            "envelope": struct(day=({"type": "int32", "name": "io.debezium.time.Date"}, 20455)),
+            "envelope": struct(
+                day=({"type": "int32", "name": "io.debezium.time.Date"}, 20455)
+            ),
             "raw": "text",
         }
         columns = list[object]()
@@ -167,19 +244,28 @@ class Tables(Readers):
             self.lake.stop().binary = binary
             self.lake.start()
             for topic, record in records.items():
-                rows = [it | {"_kafka": None} for it in self.lake.land(topic, record, key='{"id":1}')]
+                rows = [
+                    it | {"_kafka": None}
+                    for it in self.lake.land(topic, record, key='{"id":1}')
+                ]
                 self.assertEqual(rows, rows[:1] * (len(columns) + 1))
             columns.append([self.lake.status(topic)["columns"] for topic in records])
         self.assertEqual(columns[0], columns[1])
         # A release without logical types has made a column of numbers, so times need a second one.
-        has_types = "--logical-types" in self.place.run(os.environ["OTTLA_RELEASED"], "lake", "--help")
+        has_types = "--logical-types" in self.place.run(
+            os.environ["OTTLA_RELEASED"], "lake", "--help"
+        )
         self.lake.add("avro", "--logical-types=true")
         last = self.lake.land("avro", records["avro"])[2]
         self.assertEqual("made__timestamptz" in last, not has_types)
-        self.assertEqual(last["made" if has_types else "made__timestamptz"].microsecond, 7)
+        self.assertEqual(
+            last["made" if has_types else "made__timestamptz"].microsecond, 7
+        )
 
     def test_tables_of_all_records_and_of_current_rows_go_on(self) -> None:
-        if "latest" not in self.place.run(os.environ["OTTLA_RELEASED"], "lake", "--help"):
+        if "latest" not in self.place.run(
+            os.environ["OTTLA_RELEASED"], "lake", "--help"
+        ):
             self.skipTest("the release has no tables of current rows")
         steps: list[tuple[str, dict[str, int | None]]] = [
             (os.environ["OTTLA_RELEASED"], {"a": 1, "b": 2, "c": 3, "d": 4}),
@@ -191,9 +277,16 @@ class Tables(Readers):
             self.lake.start()
             for keep in ("all", "latest"):
                 for key, number in changes.items():
-                    send(self.node, keep, [json.dumps({"n": number}) if number else None], key=key)
+                    send(
+                        self.node,
+                        keep,
+                        [json.dumps({"n": number}) if number else None],
+                        key=key,
+                    )
                 self.lake.add(keep, "--keep", keep)
-        self.assertEqual(column(self.lake.rows("all"), "n"), [1, 2, 3, 4, 5, None, 6, None, 7])
+        self.assertEqual(
+            column(self.lake.rows("all"), "n"), [1, 2, 3, 4, 5, None, 6, None, 7]
+        )
         self.assertEqual(column(self.lake.rows("latest"), "n"), [4, 6, 7])
         self.assertFalse(self.lake.status("latest")["may_differ"])
 
@@ -202,13 +295,20 @@ class SqlServer:
     def __init__(self, node: Node, service: str) -> None:
         self.place = node.place
         self.url = f"http://{address()}"
-        keys = [f"bootstrap.servers={node.broker}", f"listeners={self.url}", f"ksql.service.id={service}"]
+        keys = [
+            f"bootstrap.servers={node.broker}",
+            f"listeners={self.url}",
+            f"ksql.service.id={service}",
+        ]
         keys.append(f"ksql.streams.state.dir=state-{self.url.rpartition(':')[2]}")
         self.options = [word for key in keys for word in ("--override", key)]
 
     def start(self, binary: str) -> "SqlServer":
         self.process = self.place.start(binary, "ksql-server-start", *self.options)
-        until("the server is ready", lambda: requests.get(f"{self.url}/info", timeout=PATIENCE_S).ok)
+        until(
+            "the server is ready",
+            lambda: requests.get(f"{self.url}/info", timeout=PATIENCE_S).ok,
+        )
         return self
 
     def stop(self) -> "SqlServer":
@@ -217,14 +317,20 @@ class SqlServer:
         return self
 
     def post(self, path: str, text: str) -> list[Any]:
-        body: dict[str, Any] = {"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}
+        body: dict[str, Any] = {
+            "ksql": text,
+            "streamsProperties": {"auto.offset.reset": "earliest"},
+        }
         response = requests.post(self.url + path, json=body, timeout=PATIENCE_S)
         if not response.ok:
             raise OSError(response.text)
         return list(response.json())
 
     def totals(self, *sources: str) -> list[int]:
-        return [self.post("/query", f"SELECT SUM(n) FROM {it};")[1]["row"]["columns"][0] for it in sources]
+        return [
+            self.post("/query", f"SELECT SUM(n) FROM {it};")[1]["row"]["columns"][0]
+            for it in sources
+        ]
 
 
 class Queries(Pipelines):
@@ -235,42 +341,78 @@ class Queries(Pipelines):
             self.node.tool(f"topics --create --topic {topic} --partitions 3")
         kept, total = list[object](), 0
         # The backlog goes on in the release's window, and spans many further ones.
-        for binary, minutes in [(os.environ["OTTLA_RELEASED"], range(3)), (OTTLA, range(3, 900))]:
-            for topic, partition in [(topic, index) for topic in ("hits", "ads") for index in range(3)]:
-                rows = [json.dumps({"page": "a", "t": start + it * 60_000}) for it in minutes[partition::3]]
+        for binary, minutes in [
+            (os.environ["OTTLA_RELEASED"], range(3)),
+            (OTTLA, range(3, 900)),
+        ]:
+            for topic, partition in [
+                (topic, index) for topic in ("hits", "ads") for index in range(3)
+            ]:
+                rows = [
+                    json.dumps({"page": "a", "t": start + it * 60_000})
+                    for it in minutes[partition::3]
+                ]
                 send(self.node, topic, rows, partition=partition)
             server.start(binary)
             if not kept:
                 server.post("/ksql", QUERIES)
             total += len(minutes)
             self.becomes([total] * 3, server.totals, "hourly", "cities", "pairs")
-            queries = server.post("/ksql", "SHOW QUERIES EXTENDED;")[0]["queryDescriptions"]
+            queries = server.post("/ksql", "SHOW QUERIES EXTENDED;")[0][
+                "queryDescriptions"
+            ]
             # Each query gains a topic for its offsets.
             topics = [
-                name for name in self.node.tool("topics --list").split() if not name.endswith("-offsets")
+                name
+                for name in self.node.tool("topics --list").split()
+                if not name.endswith("-offsets")
             ]
-            kept.append(([it["topology"] for it in queries], topics))
+            # What is stored is found by these names. A step without state may come and go.
+            names = [
+                re.findall(r"\((?:stores|topics?): (?!\[\])[^)]+\)", it["topology"])
+                for it in queries
+            ]
+            self.assertTrue(all(names), queries)
+            kept.append((names, topics))
             server.stop()
         self.assertEqual(kept[0], kept[1])
 
     def test_servers_are_upgraded_one_by_one(self) -> None:
-        servers = [SqlServer(self.node, "rolling").start(os.environ["OTTLA_RELEASED"]) for _ in range(2)]
+        servers = [
+            SqlServer(self.node, "rolling").start(os.environ["OTTLA_RELEASED"])
+            for _ in range(2)
+        ]
         servers[0].post("/ksql", CHAIN)
         total = 0
 
         def has_two_owners(group: str) -> bool:
-            return self.node.tool(f"streams-groups --describe --members --group {group}").count("ACTIVE") > 1
+            return (
+                self.node.tool(
+                    f"streams-groups --describe --members --group {group}"
+                ).count("ACTIVE")
+                > 1
+            )
 
         for upgraded in (None, *servers):
             if upgraded:
                 upgraded.stop().start(OTTLA)
             # The first records arrive while the tasks move, and the others when both servers have some.
             for _ in range(2):
-                send(self.node, "sales", [json.dumps({"shop": number % 23}) for number in range(200)])
+                send(
+                    self.node,
+                    "sales",
+                    [json.dumps({"shop": number % 23}) for number in range(200)],
+                )
                 total += 200
                 for server in servers:
-                    self.becomes([total] * 4, server.totals, "sold", "shops", "sizes", "daily")
+                    self.becomes(
+                        [total] * 4, server.totals, "sold", "shops", "sizes", "daily"
+                    )
                 groups = [
-                    name for name in self.node.tool("streams-groups --list").split() if "rolling" in name
+                    name
+                    for name in self.node.tool("streams-groups --list").split()
+                    if "rolling" in name
                 ]
-                self.becomes([True] * 4, lambda names: list(map(has_two_owners, names)), groups)
+                self.becomes(
+                    [True] * 4, lambda names: list(map(has_two_owners, names)), groups
+                )
