@@ -53,11 +53,9 @@ fn dynamic_listeners_and_connection_limits_go_on_acting() {
     const LIMIT: usize = 8;
     let mut peer = Peer::start(Kind::Kafka, PROTOCOLS);
     let port = free_port();
-    let listeners = format!(
-        "PLAINTEXT://{},CONTROLLER://{},EXTRA://127.0.0.1:{port}",
-        peer.address(),
-        peer.controller_address()
-    );
+    let controller = peer.controller_address().to_string();
+    let of_file = format!("PLAINTEXT://{},CONTROLLER://{controller}", peer.address());
+    let listeners = format!("{of_file},EXTRA://127.0.0.1:{port}");
     let alter = format!(
         "--bootstrap-server {} --alter --broker 1 --add-config listeners=[{listeners}],max.connections={LIMIT}",
         peer.bootstrap()
@@ -77,7 +75,17 @@ fn dynamic_listeners_and_connection_limits_go_on_acting() {
     };
     assert_limited(&peer);
     assert!(peer.stop(), "Apache Kafka did not stop in time");
-    peer.hand_over(Kind::Ottla, PROTOCOLS);
+    // A swap of binaries keeps the file, and with it the controller's listener.
+    let page = format!("127.0.0.1:{}", free_port());
+    let file = [
+        PROTOCOLS[0],
+        ("listeners", &of_file),
+        ("process.roles", "broker,controller"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.bootstrap.servers", &controller),
+        ("ottla.http.listeners", &page),
+    ];
+    peer.hand_over(Kind::Ottla, &file);
     assert_limited(&peer);
 }
 

@@ -187,8 +187,9 @@ pub fn java_with(class_path: &str, class: &str, arguments: &[&str]) -> Command {
         "-XX:+UseSerialGC",
         "-XX:TieredStopAtLevel=1",
         "-Xshare:auto",
-        // Java's warning about Kafka's use of it would stand among a tool's errors.
+        // Java's warnings about Kafka's use of these would stand among a tool's errors.
         "--sun-misc-unsafe-memory-access=allow",
+        "--enable-native-access=ALL-UNNAMED",
     ]);
     java.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
     java.args(["-cp", class_path, class]).args(arguments);
