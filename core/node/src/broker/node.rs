@@ -165,6 +165,9 @@ impl<S: LogStore> Node<S> {
                 cx.now.monotonic,
                 rng.fork(),
             );
+            if is_alone && log_dirs.is_replaying() {
+                shard.hold_descriptions();
+            }
             shard.handle(cx, ShardEvent::Metadata(published.clone()));
             shards.push(shard);
         }

@@ -70,6 +70,7 @@ use crate::metadata::quotas::QuotaKind;
 use crate::metadata::{MetadataDelta, MetadataImage, Published};
 use crate::metrics::Meters;
 use crate::partition::Partition;
+use crate::partition::api::DataRequest;
 use crate::replication::Throttles;
 use crate::replication::pacing::Pacing;
 
@@ -104,6 +105,8 @@ pub struct Shard<S: LogStore> {
     checkpoints: Arc<Checkpoints>,
     /// The contents of the log directories are not known yet, so the newest metadata waits.
     is_waiting: bool,
+    /// The requests for its logs that wait for those contents, if they are about to be known.
+    held_descriptions: Option<Vec<Token>>,
     partitions: Partitions<S>,
     openings: OpeningPartitions<S>,
     /// The configuration of the topic last looked up, cached since its partitions come together.
@@ -221,6 +224,7 @@ impl<S: LogStore> Shard<S> {
             config,
             published,
             is_waiting: checkpoints.is_none(),
+            held_descriptions: None,
             strays: checkpoints
                 .as_ref()
                 .map_or_else(Vec::new, |found| strays::strays_of(found, id, shards)),
@@ -555,6 +559,9 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                 let published = (*self.published).clone();
                 let delta = MetadataDelta::everything(&published.image);
                 self.apply_metadata(cx, Arc::new(Published { delta, ..published }));
+                for token in self.held_descriptions.take().unwrap_or_default() {
+                    self.serve_or_wait(cx, token, DataRequest::DescribeLogs);
+                }
             }
             ShardEvent::Metadata(published) if self.is_waiting => self.published = published,
             ShardEvent::Metadata(published) => self.apply_metadata(cx, published),

@@ -107,7 +107,10 @@ impl<S: LogStore> Shard<S> {
                 };
                 DataResponse::Producers(parts.iter().map(describe).collect())
             }
-            DataRequest::DescribeLogs => DataResponse::Logs(self.describe_storage(cx)),
+            DataRequest::DescribeLogs => match &mut self.held_descriptions {
+                Some(held) => return held.push(token),
+                None => DataResponse::Logs(self.describe_storage(cx)),
+            },
             DataRequest::MoveReplicas { parts } => {
                 let begin = |part: MovePart| {
                     let begun = self.move_replica(cx, part.partition, part.log_dir);
@@ -117,6 +120,12 @@ impl<S: LogStore> Shard<S> {
             }
         };
         self.reply(cx, token, response);
+    }
+
+    /// Has requests for the shard's logs wait until those are found, since an empty list would be
+    /// wrong. Only a node that needs no other to find them may call it.
+    pub(crate) fn hold_descriptions(&mut self) {
+        self.held_descriptions = Some(Vec::new());
     }
 
     /// Raises the partitions' log start offsets, and responds once every replica has followed.
