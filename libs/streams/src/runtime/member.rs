@@ -212,6 +212,14 @@ impl Member {
             | ErrorCode::GroupIdNotFound => {
                 return Err(ThreadError::Recoverable(sentence));
             }
+            // It fails to list the members' endpoints for a topology that it has refused.
+            ErrorCode::UnknownServerError if plan.settings.endpoint.is_some() => {
+                return Err(Error::partition_mismatch(
+                    "UNKNOWN_SERVER_ERROR, as Apache Kafka 4.4 answers if the partitions of the \
+                     topics do not fit each other",
+                )
+                .into());
+            }
             error if error.is_retriable() => self.call.was_lost |= !admin.is_accepted(error)?,
             error => return Err(ErrorKind::Cluster.because(sentence).at(error.name()).into()),
         }

@@ -151,6 +151,23 @@ impl Topology {
         }
     }
 
+    /// Leaves it unsaid that repartition topics are copartitioned if their counts are fixed and
+    /// equal. Apache Kafka 4.4 would compare those with the counts of all other fixed topics.
+    #[doc(hidden)]
+    pub fn omit_fixed_copartitions(&mut self) {
+        let count_of = |topic: &String| {
+            let mut topics = self.repartition_topics.iter();
+            topics.find(|(name, _)| name == topic)?.1
+        };
+        self.copartitioned.retain(|sources| {
+            let topics = sources.iter().flat_map(|node| self.nodes[*node].topics());
+            let counts = Vec::from_iter(topics.map(count_of));
+            counts
+                .iter()
+                .any(|count| count.is_none() || *count != counts[0])
+        });
+    }
+
     /// Declares that an output topic holds a table, so that no update is skipped because the broker
     /// would refuse its timestamp. Such an update is written with the wall-clock time instead.
     /// Skipping it would leave an outdated value for its key.

@@ -80,6 +80,10 @@ pub(crate) struct Creation {
     /// Whether its aggregates keep each distinct value, and take doubles back without rounding.
     #[serde(default)]
     pub has_exact_states: bool,
+    /// Whether its group is not told of joined topics whose partition counts are fixed. A group
+    /// refuses any change of what it was told.
+    #[serde(default)]
+    pub omits_fixed_copartitions: bool,
 }
 
 impl Creation {
@@ -95,6 +99,7 @@ impl Creation {
             },
             message_bytes_max,
             has_exact_states: true,
+            omits_fixed_copartitions: true,
         }
     }
 

@@ -138,6 +138,9 @@ impl Job {
         if let Some(&widest) = query.partitions.iter().max() {
             topology.fix_partitions(widest);
         }
+        if plan.creation.is_some_and(|it| it.omits_fixed_copartitions) {
+            topology.omit_fixed_copartitions();
+        }
 
         Ok(Self {
             topology,
