@@ -26,6 +26,7 @@ fn spark(program: &str, folder: &Folder) -> Command {
         ),
     );
     spark
+        .env("JAVA_HOME", tools().join("java-21/env/lib/jvm"))
         .envs([("SPARK_LOCAL_IP", "127.0.0.1"), ("LC_ALL", "C.UTF-8")])
         .current_dir(folder.path(""));
     spark.args([

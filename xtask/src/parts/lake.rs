@@ -16,6 +16,8 @@ pub fn gate(given: &Given) -> Outcome {
 }
 
 pub fn spark() -> Outcome {
+    // The Hadoop client of Spark 4.1 calls what Java 24 has removed.
+    tools::from_conda("java-21", "openjdk=21")?;
     tools::python_packages("lake-pyspark", &["pyspark==4.1.4"])?;
     tools::jars("lake-spark", "tests/fixtures/peers/lake-spark.xml").map(drop)
 }
