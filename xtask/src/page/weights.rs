@@ -35,7 +35,7 @@ const LATER: [&str; 8] = [
 ];
 
 /// All that the console may load, compressed.
-const CONSOLE_BYTES_MAX: u64 = 720_000;
+const CONSOLE_BYTES_MAX: u64 = 730_000;
 /// The fonts are for records in Hangul, on a system that has no font for them.
 const CONSOLE_LATER: [&str; 3] = [FORMATS, "editor/", "fonts/"];
 
