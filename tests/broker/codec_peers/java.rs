@@ -322,5 +322,5 @@ fn build() -> PathBuf {
         status.success(),
         "Maven could not build tests/fixtures/codec: is Maven Central within reach?"
     );
-    here.join("../../target/codec")
+    here.join("../../../target/codec")
 }
