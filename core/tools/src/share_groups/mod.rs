@@ -316,9 +316,11 @@ impl ShareGroups {
                     )
                     .collect();
                 let sentence = "Failed altering group offsets for the following partitions";
+                let cause = answer.error_message.as_ref();
+                let cause = cause.map(|it| format!("{it} ")).unwrap_or_default();
                 check(
                     answer.error_code,
-                    Some(&format!("{sentence}: [{}]", names.join(", "))),
+                    Some(&format!("{cause}{sentence}: [{}]", names.join(", "))),
                 )?;
 
                 let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -374,7 +376,7 @@ impl ShareGroups {
         match (action, &self.command.scope) {
             // DeleteGroups would delete a group of any kind.
             (Action::Delete, _) if is_missing => Err(Refusal::new(
-                "IllegalArgumentException",
+                "GroupIdNotFoundException",
                 format!("Group '{id}' is not a share group."),
             )
             .into()),

@@ -117,6 +117,7 @@ impl Group {
         let group = &self.described;
         let heads = [
             ("COORDINATOR (ID)", AtLeast(25), false),
+            ("ASSIGNOR", AtLeast(15), false),
             ("STATE", Fixed(25), false),
             ("GROUP-EPOCH", Fixed(15), true),
             ("TARGET-ASSIGNMENT-EPOCH", Fixed(25), true),
@@ -124,6 +125,7 @@ impl Group {
         ];
         let row = [
             format!("{host}:{port} ({node_id})"),
+            or_dash(group.assignor_name.as_ref()),
             group.group_state.to_string(),
             group.group_epoch.to_string(),
             group.assignment_epoch.to_string(),

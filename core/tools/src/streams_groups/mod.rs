@@ -110,7 +110,7 @@ impl Steps for StreamsGroups {
                 admin.ask(
                     now,
                     &to,
-                    (0, 0),
+                    (0, 1),
                     StreamsGroupDescribeRequest {
                         group_ids,
                         ..Default::default()

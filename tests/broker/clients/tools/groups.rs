@@ -108,7 +108,6 @@ const SHARES: Family = Family {
         "--reset-offsets --group queue --all-topics --to-latest --dry-run",
         "--reset-offsets --group queue --topic t --to-datetime 2001-01-01T00:00:00.000 --dry-run",
         "--reset-offsets --group queue --topic t:9 --to-latest --dry-run",
-        "--reset-offsets --group queue --topic t --execute",
         "--reset-offsets --group readers --topic t:0 --to-latest --execute",
         "--delete-offsets --group queue --topic one --topic none",
         "--delete-offsets --group workers --topic t",

@@ -1,5 +1,7 @@
 //! The steps of the tools that load a cluster; their figures are masked.
 
+use std::collections::BTreeMap;
+
 use super::steps::{Family, OTHERWISE};
 
 /// The defaults for load tools, which exit their JVM and print measurements.
@@ -188,17 +190,16 @@ pub fn unmeasured(line: &str) -> Option<String> {
     Some(masked.collect::<Vec<_>>().join(" "))
 }
 
-/// Times and rates of an event.
+/// Masks the times and rates of an event, and sorts its members: Kafka's tools write them in the
+/// order of Java's reflection, which differs between releases of Java.
 fn masked_members(line: &str) -> String {
-    let members = line.split(',').map(|member| match member.split_once(':') {
-        Some((name, _)) if name.ends_with("\"timestamp\"") => format!("{name}:<time>"),
-        Some((name, value)) if name == "\"avg_throughput\"" => {
-            format!(
-                "{name}:<figure>{}",
-                if value.ends_with('}') { "}" } else { "" }
-            )
+    let Ok(mut event) = serde_json::from_str::<BTreeMap<String, serde_json::Value>>(line) else {
+        return line.to_owned();
+    };
+    for (name, mask) in [("timestamp", "<time>"), ("avg_throughput", "<figure>")] {
+        if let Some(value) = event.get_mut(name) {
+            *value = mask.into();
         }
-        _ => member.to_owned(),
-    });
-    members.collect::<Vec<_>>().join(",")
+    }
+    serde_json::json!(event).to_string()
 }
