@@ -32,6 +32,8 @@ pub type Headers = [(Bytes, Option<Bytes>)];
 pub const TABLE_HEADER: &str = "__ottla.table.v1";
 /// The header that marks a change event as a `TRUNCATE`, with the same value.
 pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
+/// The header with the id of the SQL query that has written a table's row.
+pub const QUERY_HEADER: &str = "__ottla.query.v1";
 
 /// A decoder of either the keys or the values of one topic's records.
 #[derive(Debug, Default)]

@@ -33,6 +33,12 @@ pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
         Ok(())
     }
 
+    /// Forwards and stores what the processor has held back: see [`Context::hold_back`].
+    #[doc(hidden)]
+    fn flush(&mut self, _cx: &mut Context<'_, KOut, VOut>) -> Result {
+        Ok(())
+    }
+
     /// Returns an independent copy, or `None` if that is not supported. Only a simulation that
     /// rewinds asks for one, in [`StreamThread::fork`](crate::runtime::StreamThread::fork).
     fn fork(&self) -> Option<Self>
@@ -144,6 +150,13 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.task.wants_commit = true;
     }
 
+    /// Asks for a call of [`Processor::flush`] before the next commit, so that the processor can
+    /// work on many records at once.
+    #[doc(hidden)]
+    pub fn hold_back(&mut self) {
+        self.task.holding.insert(self.node);
+    }
+
     /// Returns the topic, partition and offset of the current input record, or `None` in a
     /// punctuation.
     pub fn record_metadata(&self) -> Option<&RecordMetadata> {
@@ -166,12 +179,13 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
     }
 }
 
-/// A type-erased call from a task to a processor: initialise, process a record, or punctuate.
+/// A type-erased call from a task to a processor.
 pub(crate) enum Call<'a> {
     Init,
     /// Holds an `Option<Record<K, V>>`, so that a record moves on without an allocation.
     Process(&'a mut dyn Any),
     Punctuate(Punctuation, i64),
+    Flush,
 }
 
 pub(crate) type BoxedProcessor = Box<dyn ErasedProcessor>;
@@ -201,13 +215,14 @@ pub(crate) fn box_processor<K: Data, V: Data, KOut: Data, VOut: Data>(
 impl<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>> ErasedProcessor
     for ProcessorAdapter<P, (K, V, KOut, VOut)>
 {
-    /// Dispatches a type-erased call to the wrapped processor's `init`, `punctuate` or `process`.
-    /// Fails if a record has the wrong key or value type.
+    /// Dispatches a type-erased call to the wrapped processor. Fails if a record has the wrong key
+    /// or value type.
     fn call(&mut self, task: &mut Task, node: NodeId, call: Call<'_>) -> Result {
         let cx = &mut Context::new(task, node);
         match call {
             Call::Init => self.0.init(cx),
             Call::Punctuate(which, timestamp) => self.0.punctuate(cx, which, timestamp),
+            Call::Flush => self.0.flush(cx),
             Call::Process(slot) => {
                 match slot.downcast_mut().and_then(Option::take) {
                     Some(record) => self.0.process(cx, record),

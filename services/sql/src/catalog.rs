@@ -4,9 +4,11 @@
 //! same one. [`Catalog::decide`] turns a statement into such a command.
 
 mod query;
+mod rebuild;
 mod settings;
 mod source;
 mod upstream;
+mod view;
 mod widening;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,15 +17,19 @@ pub(crate) use self::query::Explanation;
 pub(crate) use self::query::PLANNER_VERSION;
 pub use self::query::PersistentQuery;
 pub(crate) use self::query::{Creation, Purpose, RETENTION_MS_DEFAULT, SinkOrder};
+pub(crate) use self::rebuild::Rebuild;
 pub use self::settings::Settings;
 pub(crate) use self::settings::{CLOCK_DELAY, OFFSET_RESET, TABLE_ROWS};
 pub use self::source::{Column, Source};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
 pub(crate) use self::source::{Role, SourceWindow, TimestampColumn};
+pub(crate) use self::view::{View, plan_query};
 pub use self::widening::Widening;
 use crate::command::{Change, Command};
 pub use crate::format::Format;
-use crate::syntax::{CustomTypes, Name, Query, SourceKind, Statement, parse};
+use crate::syntax::{
+    CustomTypes, Dialect, Name, Query, Relation, Select, SourceKind, Statement, parse,
+};
 use crate::{Error, Result};
 
 /// The streams, tables, custom types and persistent queries that SQL statements have created.
@@ -35,6 +41,9 @@ pub struct Catalog {
     /// The topics that a terminated or dropped query has written. Each has the topics from which
     /// such a query has made a stream there, and so none if it was only ever a table's.
     former_sinks: BTreeMap<String, BTreeSet<String>>,
+    /// The ended queries that have written a table to each topic, each with whether all its rows
+    /// name it.
+    former_tables: BTreeMap<String, BTreeMap<String, bool>>,
     /// The number of the next command, which makes the id of its query unique.
     next_number: u64,
 }
@@ -90,6 +99,11 @@ impl Catalog {
         self.next_number = self.next_number.max(command.number.saturating_add(1));
         match &command.change {
             Change::Put { source, query } => {
+                // A table has one replacement at a time.
+                if let Some(new) = query.as_ref().filter(|new| self.query(&new.id).is_none()) {
+                    self.queries
+                        .retain(|_, old| !old.is_building() || old.sink.name != new.sink.name);
+                }
                 self.sources
                     .extend(source.clone().map(|source| (source.name.clone(), source)));
                 self.queries
@@ -103,6 +117,7 @@ impl Catalog {
                     }) = parse(&command.statement, &self.types)
                 {
                     self.former_sinks.remove(&source.topic);
+                    self.former_tables.remove(&source.topic);
                 }
             }
             Change::PutType { name, definition } => {
@@ -112,6 +127,7 @@ impl Catalog {
                 self.types.remove(name);
             }
             Change::Terminate { ids } => self.terminate(|query| ids.contains(&query.id)),
+            Change::Switch { id } => self.apply_switch(id, command.number),
             Change::SetPaused { ids, is_paused } => {
                 let chosen = self
                     .queries
@@ -136,9 +152,24 @@ impl Catalog {
                 .or_default();
             if query.sink.kind == SourceKind::Stream {
                 origins.extend(query.sources.iter().map(|source| source.topic.clone()));
+            } else if !query.is_building() {
+                let writers = self.former_tables.entry(query.sink.topic.clone());
+                let writers = writers.or_default();
+                if query.rebuild.is_some() {
+                    // It has written the unmarked rows again, or deleted them.
+                    writers.values_mut().for_each(|has_marks| *has_marks = true);
+                }
+                writers.insert(query.id.clone(), query.marks_all_rows);
             }
         }
         self.queries.retain(|_, query| !is_chosen(query));
+    }
+
+    /// Returns the ended queries that have written a table to `topic`, each with whether all its
+    /// rows name it.
+    pub(crate) fn former_writers(&self, topic: &str) -> impl Iterator<Item = (&String, bool)> {
+        let writers = self.former_tables.get(topic).into_iter().flatten();
+        writers.map(|(id, has_marks)| (id, *has_marks))
     }
 
     /// Tells whether a query that has ended has written a stream to `topic`. Its records may be out
@@ -192,6 +223,22 @@ impl Catalog {
         let known = self.sources.keys().map(String::as_str);
         self.source(&name.text)
             .ok_or_else(|| Error::unknown("stream or table", &name.text, known).at(name.span))
+    }
+
+    /// Looks up the streams and tables of a view, in the order of its relations. PostgreSQL's
+    /// dialect has folded to lower case what the catalogue has in upper case.
+    pub(crate) fn sources_of_view(&self, select: &Select) -> Result<Vec<Source>> {
+        let find = |relation: &Relation| {
+            let folded = self.source(&relation.name.text.to_uppercase());
+            match self.find(&relation.name) {
+                Err(_) if let (Dialect::Postgres, Some(source)) = (select.dialect(), folded) => {
+                    Ok(source)
+                }
+                found => found,
+            }
+            .cloned()
+        };
+        select.relations().iter().map(find).collect()
     }
 
     /// Looks up the streams and tables of a query, in the order of its relations.

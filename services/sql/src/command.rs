@@ -7,6 +7,8 @@
 mod create;
 mod decide;
 mod properties;
+mod replacement;
+mod view;
 
 use std::collections::BTreeMap;
 
@@ -20,6 +22,8 @@ use crate::{Error, Result, Type};
 
 /// The version of the JSON of a command.
 const VERSION: u32 = 1;
+/// The version of a command with a view or a rebuild, which version 1 would misread.
+const VERSION_OF_VIEWS: u32 = 2;
 /// The topic setting by which Ottla's brokers keep a result's rows although their times are old.
 pub const RETENTION_FROM_WRITE: &str = "ottla.retention.from.write";
 
@@ -56,6 +60,10 @@ pub(crate) enum Change {
     Terminate {
         ids: Vec<String>,
     },
+    /// Lets a query that was building its table write it, and ends the one that it replaces.
+    Switch {
+        id: String,
+    },
     SetPaused {
         ids: Vec<String>,
         is_paused: bool,
@@ -86,7 +94,7 @@ pub trait Cluster {
 
 /// A topic's partition count, replication factor and limits. A query's sink topic inherits them
 /// from the topics of its sources.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicFacts {
     /// The number of partitions.
     pub partitions: i32,
@@ -98,6 +106,10 @@ pub struct TopicFacts {
     pub message_bytes_max: Option<i32>,
     /// What the topic holds. It is looked at only for a query that reads a table.
     pub contents: Contents,
+    /// Whether records have expired or were deleted from its start, other than by compaction.
+    pub lacks_history: bool,
+    /// The time of its oldest record, if it lacks history and has one.
+    pub begins_ms: Option<i64>,
 }
 
 /// The kind of records that a topic holds.
@@ -137,6 +149,11 @@ pub struct Decision {
     pub query_id: Option<String>,
     /// The command's id in ksqlDB's format: ``stream/`ORDERS`/create``.
     pub command_id: String,
+    /// The sentences that the user should read, although the statement has succeeded.
+    pub warnings: Vec<String>,
+    /// A topic that must have no records, and the error to give if it has some. Nothing may be
+    /// applied before the caller has looked.
+    pub must_be_empty: Option<(String, Error)>,
     registrations: Vec<Registration>,
 }
 
@@ -168,8 +185,18 @@ pub enum Effect {
 
 impl Command {
     pub(crate) fn new(statement: String, number: u64, change: Change) -> Self {
+        let is_of_view = match &change {
+            Change::Put {
+                query: Some(query), ..
+            } => query.view.is_some() || query.rebuild.is_some(),
+            other => matches!(other, Change::Switch { .. }),
+        };
         Self {
-            version: VERSION,
+            version: if is_of_view {
+                VERSION_OF_VIEWS
+            } else {
+                VERSION
+            },
             statement,
             number,
             change,
@@ -200,7 +227,9 @@ impl Command {
         }
         let malformed = |cause| Error::invalid(format!("The record is no command: {cause}."));
         match serde_json::from_slice(bytes).map_err(malformed)? {
-            Head { version: VERSION } => serde_json::from_slice(bytes).map_err(malformed),
+            Head {
+                version: VERSION | VERSION_OF_VIEWS,
+            } => serde_json::from_slice(bytes).map_err(malformed),
             Head { version } => Err(Error::not_built(format_args!(
                 "Version {version} of commands"
             ))),

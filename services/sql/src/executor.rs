@@ -82,6 +82,12 @@ pub trait Host {
     /// topic does not exist.
     async fn facts(&self, topic: &str) -> Result<Option<TopicFacts>, Self::Error>;
 
+    /// Notes in `facts` whether the topic has lost records, and where it begins then. The default
+    /// suits a host whose records do not expire.
+    async fn history(&self, _topic: &str, _facts: &mut TopicFacts) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
     /// Returns the number of consumers and the number of consumer groups for each topic.
     async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>, Self::Error>;
 

@@ -27,7 +27,7 @@ pub(crate) use self::cast::{parse, round_decimal, trim};
 pub(crate) use self::common_type::{standard_type, widen};
 pub(crate) use self::compile::Compiler;
 pub(crate) use self::evaluate::{Frame, Node, Operation};
-pub(crate) use self::extension::Subquery;
+pub(crate) use self::extension::{Subquery, SubqueryCall};
 pub(crate) use self::parameter::Parameters;
 pub(crate) use self::postgres::to_text;
 pub use self::scope::{Column, Rules, Scope};
@@ -53,18 +53,32 @@ pub struct Expression(Arc<CompiledExpression>);
 struct CompiledExpression {
     root: Node,
     columns: Vec<usize>,
+    slots: Vec<usize>,
+    subqueries: Vec<SubqueryCall>,
     /// The start of its SQL, for messages.
     text: String,
 }
 
+/// The values that an expression reads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reads {
+    pub columns: BTreeSet<usize>,
+    /// Positions in [`Context::outer`].
+    pub slots: BTreeSet<usize>,
+    /// In a view, the subqueries whose answers are among those slots.
+    pub subqueries: Vec<SubqueryCall>,
+}
+
 impl Expression {
-    /// Wraps `root`, the compiled form of `expr`, with the indexes of the columns that it reads.
-    /// Keeps the first 100 characters of the SQL text for messages.
-    pub(crate) fn new(root: Node, columns: BTreeSet<usize>, expr: &Expr) -> Expression {
+    /// Wraps `root`, the compiled form of `expr`, with the values that it `reads`. Keeps the first
+    /// 100 characters of the SQL text for messages.
+    pub(crate) fn new(root: Node, reads: Reads, expr: &Expr) -> Expression {
         let text = expr.to_string().chars().take(100).collect();
         Expression(Arc::new(CompiledExpression {
             root,
-            columns: columns.into_iter().collect(),
+            columns: reads.columns.into_iter().collect(),
+            slots: reads.slots.into_iter().collect(),
+            subqueries: reads.subqueries,
             text,
         }))
     }
@@ -75,6 +89,8 @@ impl Expression {
         Expression(Arc::new(CompiledExpression {
             root: Node::NULL,
             columns: Vec::new(),
+            slots: Vec::new(),
+            subqueries: Vec::new(),
             text: "NULL".into(),
         }))
     }
@@ -112,6 +128,46 @@ impl Expression {
             Operation::Column(index) => Some(index),
             _ => None,
         }
+    }
+
+    /// Returns the column that the expression converts from `INTEGER` or `BIGINT` to a wider exact
+    /// type, which keeps its values apart.
+    pub(crate) fn as_widened_column(&self) -> Option<usize> {
+        let Operation::Convert(value) = &self.0.root.operation else {
+            return None;
+        };
+        match (&value.operation, value.ty.as_ref()?, self.ty()?) {
+            (
+                Operation::Column(index),
+                Type::Integer | Type::BigInt,
+                Type::BigInt | Type::Decimal { .. },
+            ) => Some(*index),
+            _ => None,
+        }
+    }
+
+    /// Returns the positions in [`Context::outer`] that the expression reads.
+    pub(crate) fn slots(&self) -> &[usize] {
+        &self.0.slots
+    }
+
+    /// Returns the slot if the expression is nothing but its value.
+    pub(crate) fn as_slot(&self) -> Option<usize> {
+        match self.0.root.operation {
+            Operation::Outer(slot) => Some(slot),
+            _ => None,
+        }
+    }
+
+    /// Returns the subqueries that a view has to answer before it evaluates the expression.
+    pub(crate) fn subqueries(&self) -> &[SubqueryCall] {
+        &self.0.subqueries
+    }
+
+    /// Returns a text that is equal for two expressions of one process only if they compute the
+    /// same.
+    pub(crate) fn fingerprint(&self) -> String {
+        format!("{:?}", self.0.root)
     }
 
     /// Evaluates the expression for a row. An error gives NULL and is recorded in `context`.

@@ -10,4 +10,5 @@ pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
     ("sql_samples", language::samples),
     ("sql_script", language::script),
     ("sql_stored_row", crate::run::fuzz_row),
+    ("sql_view_batch", crate::view::fuzz_batch),
 ];

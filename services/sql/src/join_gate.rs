@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use ottla_base::ids::TopicPartition;
+use ottla_streams::Stage;
 
-use crate::catalog::{Catalog, Settings};
+use crate::catalog::{Catalog, PersistentQuery, Settings};
 
 /// The time for which a stage may take to commit, or the tables to be read, without a notice.
 const USUAL_WAIT_MS: i64 = 10_000;
@@ -57,25 +58,30 @@ struct Writer {
     waiting_notice: String,
 }
 
+impl Wait {
+    /// Returns the wait for a `stage` of the query `id`.
+    fn of(id: String, stage: &Stage) -> Self {
+        let writer = Writer {
+            id,
+            group: stage.group.to_string(),
+            is_paused: false,
+            waiting_notice: String::new(),
+        };
+        Self {
+            writer: Some(writer),
+            topics: stage.inputs.iter().map(ToString::to_string).collect(),
+            unread: None,
+        }
+    }
+}
+
 impl JoinGate {
     /// Creates a closed gate for events that are joined with the topics `tables`.
     pub fn closed(catalog: &Catalog, service_id: &str, tables: &[String]) -> Self {
-        let mut waits = VecDeque::new();
-        for table in tables {
-            for (id, stage) in catalog.stages_before(table, service_id) {
-                let writer = Writer {
-                    id,
-                    group: stage.group.to_string(),
-                    is_paused: false,
-                    waiting_notice: String::new(),
-                };
-                waits.push_back(Wait {
-                    writer: Some(writer),
-                    topics: stage.inputs.iter().map(ToString::to_string).collect(),
-                    unread: None,
-                });
-            }
-        }
+        let stages = tables
+            .iter()
+            .flat_map(|table| catalog.stages_before(table, service_id));
+        let mut waits: VecDeque<_> = stages.map(|(id, stage)| Wait::of(id, &stage)).collect();
         waits.push_back(Wait {
             writer: None,
             topics: tables.to_vec(),
@@ -84,6 +90,18 @@ impl JoinGate {
 
         Self {
             waits,
+            ..Self::default()
+        }
+    }
+
+    /// Creates a gate that opens once `query` has processed all that its inputs hold.
+    pub fn behind(query: &PersistentQuery, service_id: &str) -> Self {
+        let stages = query.stages(service_id).unwrap_or_default();
+        Self {
+            waits: stages
+                .iter()
+                .map(|stage| Wait::of(query.id.clone(), stage))
+                .collect(),
             ..Self::default()
         }
     }

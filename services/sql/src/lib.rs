@@ -25,6 +25,7 @@ pub mod syntax;
 pub mod topics;
 mod types;
 pub mod values;
+mod view;
 
 use error::Span;
 pub use error::{Error, ErrorKind, Result};

@@ -15,6 +15,8 @@ pub enum Notice {
     WaitsForTopic(String),
     /// It waits for the cluster or the registry, for this reason.
     Waits(String),
+    /// It computes its table again, and has read so many percent of its sources, if that is known.
+    Builds(Option<u8>),
 }
 
 impl Notice {
@@ -62,6 +64,13 @@ impl fmt::Display for Notice {
                 f,
                 "Waits for older records from {topic}. A task that writes it is behind, or is moving to another server."
             ),
+            Self::Builds(percent) => {
+                f.write_str("Is being built")?;
+                if let Some(percent) = percent {
+                    write!(f, ": {percent} % of its sources are read")?;
+                }
+                f.write_str(". The table keeps its earlier rows until it has caught up.")
+            }
             Self::Waits(reason) => write!(f, "Waits: {reason}"),
         }
     }

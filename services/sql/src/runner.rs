@@ -36,6 +36,8 @@ const IMPLIED_TOPIC: TopicFacts = TopicFacts {
     retention_ms: None,
     message_bytes_max: None,
     contents: Contents::Unknown,
+    lacks_history: false,
+    begins_ms: None,
 };
 /// Turns on an experiment of ksqlDB that has other rules for keys.
 const NEW_PLANNER: &str = "ksql.new.query.planner.enabled";
@@ -249,7 +251,7 @@ impl<'a> TestRun<'a> {
     fn apply_change(&mut self, statement: &Statement, text: &str) -> Result<()> {
         // A topic that a statement reads is there, unless the statement says how to create it.
         if let Statement::Create(create) = statement
-            && create.query.is_none()
+            && !create.has_query()
             && !create
                 .properties
                 .iter()
@@ -274,7 +276,13 @@ impl<'a> TestRun<'a> {
             registry,
             now_ms: (self.environment.now_ms)(),
         };
-        let mut decision = self.catalog.decide(statement, text, &request)?;
+        // A test feeds each query all records at once, so nothing is built beside another.
+        let mut statement = statement.clone();
+        if let Statement::Create(create) = &mut statement {
+            create.keeps_state =
+                create.or_replace && self.catalog.source(&create.name.text).is_some();
+        }
+        let mut decision = self.catalog.decide(&statement, text, &request)?;
         decision.register(registry)?;
 
         for effect in decision.effects {

@@ -20,7 +20,7 @@ pub use lexer::KEYWORDS;
 pub(crate) use lexer::RESERVED;
 pub use lexer::words;
 pub use parser::{CustomTypes, parse, parse_expression};
-pub(crate) use parser::{MAX_COLUMNS, MAX_DEPTH, parse_type};
+pub(crate) use parser::{MAX_COLUMNS, MAX_DEPTH, parse_in, parse_type, parse_view};
 pub use print::{quoted, quoted_text};
 pub use query::*;
 pub(crate) use script::substitute;

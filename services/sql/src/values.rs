@@ -5,6 +5,7 @@ pub mod postgres;
 mod time;
 mod zone;
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use base64::Engine;
@@ -221,6 +222,15 @@ pub(crate) fn standard_order(left: &Value, right: &Value) -> Ordering {
         (None, None) => a.cmp(b),
         (a, b) => order(&key(a, left), &key(b, right)),
     }
+}
+
+/// Returns a text whose bytes sort as `text` does by [`standard_order`].
+pub(crate) fn sortable_text(text: &str) -> Cow<'_, str> {
+    let Some(ns) = parse_instant(text).filter(|ns| FOUR_DIGIT_YEARS.contains(ns)) else {
+        return text.into();
+    };
+    let plain = Exact::Timestamp { ns, is_local: true }.into_plain();
+    plain.as_str().unwrap_or(text).to_owned().into()
 }
 
 /// Estimates the memory that a value takes, in bytes.

@@ -54,7 +54,7 @@ impl Session {
                         replicas: 3,
                         retention_ms: Some(7),
                         message_bytes_max: None,
-                        contents: Contents::Unknown,
+                        ..TopicFacts::default()
                     },
                 );
             }

@@ -165,6 +165,14 @@ impl StreamsBuilder {
         self.0.topology().add_store(store);
     }
 
+    /// Declares a repartition topic that several sinks may write, by [`KStream::to`], and that
+    /// [`Self::stream`] reads. Both take its `name` without the application id.
+    #[doc(hidden)]
+    pub fn add_repartition_topic(&self, name: &str, partitions: i32) {
+        let topic = (name.to_owned(), Some(partitions));
+        self.0.topology().repartition_topics.push(topic);
+    }
+
     /// Returns the topology built so far. Its mistakes are reported when it is run.
     pub fn build(&self) -> Topology {
         self.0.topology().clone()

@@ -32,6 +32,7 @@ impl Task {
             instances: instances.collect::<Option<_>>()?,
             stores: forks.fork_stores(&self.stores)?,
             flush_order: self.flush_order.clone(),
+            holding: self.holding.clone(),
             inputs: self.inputs.clone(),
             schedule: self.schedule.clone(),
             node_times: self.node_times.clone(),

@@ -21,7 +21,7 @@ mod time;
 mod writes;
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_client::ConsumerRecord;
@@ -73,6 +73,8 @@ pub(crate) struct Task {
     /// The task's own stores, and the global ones.
     pub stores: BTreeMap<StoreId, Store>,
     flush_order: Vec<StoreId>,
+    /// The processors that hold records back until the next flush.
+    pub holding: BTreeSet<NodeId>,
     pub inputs: Inputs,
     pub schedule: Schedule,
     /// The highest timestamp that a node has seen. These are committed with the offsets, so that a
@@ -132,6 +134,7 @@ impl Task {
             instances: plan.topology.nodes.iter().map(|_| None).collect(),
             stores,
             flush_order: subtopology.stores.clone(),
+            holding: BTreeSet::new(),
             inputs: Inputs::new(&subtopology.sources, id.partition),
             schedule: Schedule::default(),
             node_times: BTreeMap::new(),

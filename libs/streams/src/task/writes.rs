@@ -3,6 +3,7 @@
 use ottla_record::estimate_size_upper_bound;
 
 use super::{OutgoingRecord, Output, Route, Task};
+use crate::processor::Call;
 use crate::state::{Layout, ReadDepth, Store, TimestampedValue, WriteContext};
 use crate::topology::StoreId;
 use crate::{Error, ErrorKind, Headers, Record, Result, Serde};
@@ -129,13 +130,18 @@ impl Task {
         self.flush(|_| Ok(()))
     }
 
-    /// Empties the caches: tables forward their latest values, and changelogs get them.
+    /// Empties the caches: processors release what they hold back, tables forward their latest
+    /// values, and changelogs get them.
     ///
     /// `take` is offered the output whenever much has gathered.
     pub(crate) fn flush<E: From<Error>>(
         &mut self,
         mut take: impl FnMut(&mut Output) -> Result<(), E>,
     ) -> Result<(), E> {
+        while let Some(node) = self.holding.pop_first() {
+            self.call(node, Call::Flush)?;
+        }
+
         let mut buffer = Vec::new();
         // A processor may write to a store that it shares with one upstream.
         while let Some(&id) = self

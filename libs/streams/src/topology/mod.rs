@@ -43,6 +43,8 @@ pub struct Topology {
     pub(crate) table_topics: Vec<String>,
     /// Whether the application only fills stores, so that the changes of its tables reach no one.
     pub(crate) only_fills_stores: bool,
+    /// The most passes of a record through a subtopology that reads its own output, if declared.
+    rounds: Option<usize>,
     mistakes: Vec<String>,
 }
 

@@ -80,12 +80,25 @@ impl Topology {
             });
 
         let stages: Vec<_> = stages.collect();
+        if let Some(rounds) = plan.topology.rounds {
+            let repeated = |stage: Stage| {
+                let is_loop = stage
+                    .inputs
+                    .iter()
+                    .any(|topic| stage.outputs.contains(topic));
+                vec![stage; if is_loop { rounds } else { 1 }]
+            };
+            return Ok(stages.into_iter().flat_map(repeated).collect());
+        }
+
         // A join by a foreign key sends a row around a cycle, so its stages are passed twice.
         let feeds_back = |(index, stage): (usize, &Stage)| {
             stages[..=index]
                 .iter()
                 .flat_map(|stage| &stage.inputs)
-                .any(|topic| stage.outputs.contains(topic))
+                .any(|topic| {
+                    stage.outputs.contains(topic) && plan.repartition_topics.contains_key(topic)
+                })
         };
         let passes = if stages.iter().enumerate().any(feeds_back) {
             2
@@ -93,6 +106,13 @@ impl Topology {
             1
         };
         Ok(vec![stages; passes].concat())
+    }
+
+    /// Declares that the only cycles are subtopologies that read their own output, and that a
+    /// record passes one at most `rounds` times.
+    #[doc(hidden)]
+    pub fn declare_rounds(&mut self, rounds: usize) {
+        self.rounds = Some(rounds);
     }
 
     /// Declares which subtopologies of other applications feed this topology's input topics,

@@ -127,8 +127,8 @@ impl Input {
         };
         let listed =
             (0..source.columns.len()).filter(|at| source.is_in_star(&source.columns[*at].name));
-        let (mut keys, others) =
-            listed.partition::<Vec<_>, _>(|at| source.columns[*at].role == Role::Key);
+        let is_first = |at: &usize| source.columns[*at].role == Role::Key && !source.keeps_order;
+        let (mut keys, others) = listed.partition::<Vec<_>, _>(is_first);
         keys.extend(source.columns.len() + PSEUDO_COLUMNS.len()..source.fields().len());
         [keys, others]
     }

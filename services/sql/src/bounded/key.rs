@@ -20,7 +20,7 @@ pub(super) struct KeyRef<'a>(pub &'a [Value]);
 
 /// A column to sort rows by, with its direction and the position of nulls.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SortKey {
+pub(crate) struct SortKey {
     pub column: usize,
     pub(crate) descending: bool,
     pub(crate) nulls_first: bool,
@@ -101,7 +101,7 @@ impl SortKey {
 
     /// Compares two values of this `ORDER BY` key, honouring its direction and its placement of
     /// NULLs.
-    pub(super) fn compare(self, left: &Value, right: &Value) -> Ordering {
+    pub(crate) fn compare(self, left: &Value, right: &Value) -> Ordering {
         let is_reversed = if left.is_null() || right.is_null() {
             self.nulls_first
         } else {

@@ -13,10 +13,12 @@ use std::sync::atomic::Ordering;
 
 pub(super) use self::join::Stage;
 use super::explain::{Step, join_texts};
+use super::lowering::Lowering;
 use super::memory::Memory;
 use super::reader::Reader;
 use crate::expression::{Context, Expression};
 use crate::select::{ExplodedValues, explode};
+use crate::view::Relation;
 use crate::{Error, ErrorKind, Result, Value, values};
 
 /// The maximum number of pairings tried for one row, over all joins, subqueries and frames. Joins
@@ -44,6 +46,10 @@ pub(super) trait Operator: Debug + Send + Sync + CloneOperator {
     /// Describes the operator and its inputs for `EXPLAIN`. It must be called before the operator
     /// has produced any row.
     fn step(&self) -> Step<'_>;
+
+    /// Adds the steps that keep the operator's rows up to date, as a view does. It must be called
+    /// before the operator has produced any row.
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation>;
 
     /// Returns the index of the query input that this operator scans, or `None` if the operator is
     /// not a plain scan.
@@ -133,6 +139,10 @@ impl ExecutionContext<'_> {
 pub(super) struct Read(pub usize);
 
 impl Operator for Read {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        lowering.read(self.0)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::default()
     }
@@ -157,6 +167,10 @@ impl Operator for Read {
 pub(super) struct Values(pub VecDeque<Vec<Expression>>);
 
 impl Operator for Values {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        lowering.values(&self.0)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new(format!("Values: {}", self.0.len()), [])
     }
@@ -176,6 +190,11 @@ impl Operator for Values {
 pub(super) struct Filter(pub Tree, pub Arc<[Expression]>);
 
 impl Operator for Filter {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.0.lower(lowering)?;
+        lowering.filter(rows, &self.1)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new(
             format!("Filter: {}", join_texts(&*self.1, " AND ")),
@@ -215,6 +234,11 @@ impl Project {
 }
 
 impl Operator for Project {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.input.lower(lowering)?;
+        lowering.project(rows, &self.columns)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::transparent(&self.input)
     }
@@ -236,6 +260,11 @@ pub(super) struct Explode {
 }
 
 impl Operator for Explode {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.input.lower(lowering)?;
+        lowering.explode(rows, self.width, &self.functions)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new(
             format!("Table functions: {}", join_texts(&self.functions, ", ")),
@@ -268,6 +297,11 @@ pub(super) struct Limit {
 }
 
 impl Operator for Limit {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.input.lower(lowering)?;
+        Ok(lowering.limit(rows, self.skipped, self.left, self.width))
+    }
+
     fn step(&self) -> Step<'_> {
         match (self.left, self.skipped) {
             (u64::MAX, 0) => Step::transparent(&self.input),

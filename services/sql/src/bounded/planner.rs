@@ -9,18 +9,22 @@ mod windows;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use self::demands::{Demand, Demands};
 use self::names::{EnclosingQuery, Namespace};
+use super::lowering::Lowering;
 use super::memory::Memory;
 use super::operator::join::{MaterializedScan, SharedTable};
 use super::operator::sets::{Distinct, IntersectOrExcept, UnionAll};
 use super::operator::{Filter, Project, Stage, Tree, Values};
 use super::reader::Reader;
+use super::subquery::Subquery;
 use super::{Input, Options, Plan, Report, Scan};
-use crate::expression::{Column, Expression, Scope, standard_type, widen_for_times};
+use crate::expression::{Column, Expression, Rules, Scope, standard_type, widen_for_times};
 use crate::syntax::select::{Block, SetOperator};
 use crate::syntax::{Dialect, Expr, Select};
+use crate::view::Query;
 use crate::{Error, Label, Result, Type, Value, select};
 
 /// The maximum number of planning passes. Each after the first pushes demands one level deeper.
@@ -51,6 +55,8 @@ struct Planner<'a> {
     slots: Vec<(Type, Option<Type>)>,
     /// The slots that the blocks being planned have read, and do not fill themselves.
     read_slots: Vec<usize>,
+    /// The subqueries of expressions, by their ids.
+    subqueries: Vec<Arc<Subquery>>,
     copied_nodes: usize,
 }
 
@@ -86,6 +92,49 @@ pub(super) struct UntypedColumns(Vec<(usize, Expression)>);
 /// each table or stream that `select` reads. Fails otherwise, or if the query has a streaming
 /// `EMIT` clause.
 pub(super) fn plan(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
+    let finish = |planner: Planner<'_>, result| planner.finish(result, options.seed);
+    plan_with(select, &inputs, options, Rules::default(), finish)
+}
+
+/// Plans a query whose result is kept up to date. `inputs` has one entry for each relation.
+pub(crate) fn plan_view(select: &Select, inputs: &[Input]) -> Result<Query> {
+    let options = Options {
+        memory_bytes_max: usize::MAX,
+        now_ms: 0,
+        seed: 0,
+    };
+    let rules = Rules {
+        is_maintained: true,
+        retracts: true,
+        ..Rules::default()
+    };
+    plan_with(select, inputs, options, rules, |planner, result| {
+        let stages = Vec::from_iter(&planner.stages);
+        let mut lowering = Lowering::new(&planner.readers, stages, &planner.subqueries);
+        let rows = result.flow.tree.lower(&mut lowering)?;
+
+        let mut context = planner.scope.context(0, 0);
+        context.outer = vec![Value::Null; planner.slots.len()];
+        let types = result.types.into_iter();
+        let types = types.map(|ty| ty.unwrap_or(Type::String));
+        Ok(Query {
+            graph: lowering.graph,
+            rows,
+            columns: result.names.into_iter().zip(types).collect(),
+            context,
+            reads_objects: planner.scope.whole_objects.load(Ordering::Relaxed) > 0,
+        })
+    })
+}
+
+/// Plans a statement until its demands are settled, and lets `finish` take the last pass.
+fn plan_with<T>(
+    select: &Select,
+    inputs: &[Input],
+    options: Options,
+    rules: Rules,
+    finish: impl FnOnce(Planner<'_>, PlannedBlock) -> Result<T>,
+) -> Result<T> {
     if select.queries().any(|query| query.emit.is_some()) || inputs.len() != select.inputs.len() {
         return Err(Error::invalid(
             "A bounded query has no EMIT, and one input for each relation.",
@@ -95,10 +144,10 @@ pub(super) fn plan(select: &Select, inputs: Vec<Input>, options: Options) -> Res
     let mut demands = Demands::new();
     let mut passes = 1;
     loop {
-        let mut planner = Planner::new(select, &inputs, &demands, options);
+        let mut planner = Planner::new(select, inputs, &demands, options, rules);
         let result = planner.statement()?;
         if planner.found_demands == demands || passes == PASSES_MAX {
-            return planner.finish(result, options.seed);
+            return finish(planner, result);
         }
         demands = planner.found_demands;
         passes += 1;
@@ -113,10 +162,15 @@ impl<'a> Planner<'a> {
         inputs: &'a [Input],
         demands: &'a Demands,
         options: Options,
+        rules: Rules,
     ) -> Self {
         let (found_demands, stages, scans, named, enclosing, slots, read_slots) =
             Default::default();
-        let mut scope = empty_scope(select.dialect);
+        let mut scope = Scope::default();
+        scope.rules = Rules {
+            is_postgres: select.dialect == Dialect::Postgres,
+            ..rules
+        };
         scope.zone = select.zone.clone();
         scope.parameters = select.parameters.clone();
         Planner {
@@ -138,6 +192,7 @@ impl<'a> Planner<'a> {
             enclosing,
             slots,
             read_slots,
+            subqueries: Vec::new(),
             copied_nodes: 0,
         }
     }
@@ -548,7 +603,7 @@ pub(super) fn empty_scope(dialect: Dialect) -> Scope {
 }
 
 /// Compiles the expressions that cast a row's columns from the types `from` to the types `to`.
-pub(super) fn conversions(from: &[Option<Type>], to: &[Option<Type>]) -> Result<Vec<Expression>> {
+pub(crate) fn conversions(from: &[Option<Type>], to: &[Option<Type>]) -> Result<Vec<Expression>> {
     let mut scope = empty_scope(Dialect::Ksql);
     let convert = |(from, to): (&Option<Type>, &Option<Type>)| {
         let name = format!("COLUMN{}", scope.columns().len() + 1);

@@ -13,6 +13,7 @@ use super::memory::MemoryReservation;
 use super::operator::groups::Rule;
 use super::partial_groups::PartialGroups;
 use super::worker::Newest;
+use crate::catalog::Source;
 use crate::expression::{Context, Expression};
 use crate::format::{ObjectColumns, RawRecord, Reading, TopicInference, UNNAMED_ROWS_ADVICE};
 use crate::syntax::Expr;
@@ -23,6 +24,8 @@ use crate::{Error, Result, Value};
 pub(super) struct Reader {
     /// The record decoder, or `None` for an input that is given as rows.
     pub decoder: Option<Arc<Decoder>>,
+    /// In a view, the stream or table with the columns that the query sees.
+    pub source: Option<Source>,
     pub filters: Vec<Expression>,
     /// The number of leading filters that depend only on the row, so that workers can apply them.
     pub(crate) plain_filters: usize,

@@ -20,9 +20,11 @@ use crate::{Error, Result, Type, Value};
 /// and its execution state.
 #[derive(Debug)]
 pub(super) struct Subquery {
-    usage: SubqueryUsage,
+    pub usage: SubqueryUsage,
     /// The outer slots that the first arguments fill. The values that `IN` looks for follow.
-    slots: Vec<usize>,
+    pub slots: Vec<usize>,
+    /// In a view, the slot that has its result.
+    pub answer_slot: Option<usize>,
     /// The implied time type of each column: see `expression/times.rs`.
     times: Vec<Option<Type>>,
     memory: Arc<Memory>,
@@ -69,6 +71,7 @@ impl Subquery {
         Self {
             usage,
             slots,
+            answer_slot: None,
             times,
             memory: Arc::clone(memory),
             state: Mutex::new(state),
@@ -90,38 +93,49 @@ impl Subquery {
             rows.push(std::mem::take(&mut row));
         }
 
-        let count = rows.len();
-        let rows = rows.into_iter();
-        Ok(SubqueryResult::Value(match self.usage {
-            SubqueryUsage::Scalar if count > 1 => {
-                return Err(Error::invalid(
-                    "A subquery that stands for one value has given several rows.",
-                )
-                .with_state(state::CARDINALITY));
-            }
-            SubqueryUsage::Scalar => rows.flatten().next().into(),
-            SubqueryUsage::Exists => (count > 0).into(),
-            SubqueryUsage::Array => Value::Array(rows.flatten().collect()),
-            SubqueryUsage::Rows => Value::Array(rows.map(Value::Struct).collect()),
-            SubqueryUsage::Extremes => {
-                let (nulls, mut values): (Vec<_>, Vec<_>) =
-                    rows.flatten().partition(Value::is_null);
-                values.sort_by(standard_order);
-                Value::Array(
-                    [values.first(), values.last(), nulls.first()]
-                        .into_iter()
-                        .flatten()
-                        .cloned()
-                        .collect(),
-                )
-            }
-            SubqueryUsage::In => {
-                return Ok(SubqueryResult::Rows(Box::new(
-                    rows.map(Key).partition(|key| !key.has_null()).into(),
-                )));
-            }
-        }))
+        if self.usage == SubqueryUsage::In {
+            let keys = rows.into_iter().map(Key);
+            let rows = keys.partition(|key| !key.has_null());
+            return Ok(SubqueryResult::Rows(Box::new(rows.into())));
+        }
+        value_of_rows(self.usage, rows).map(SubqueryResult::Value)
     }
+
+    /// Returns the subquery's operators.
+    pub(super) fn tree(&self) -> Tree {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.tree.clone()
+    }
+}
+
+/// Returns the value that a subquery with these `rows` stands for. Fails if a scalar one has
+/// several. For `IN` it is whether there are any.
+pub(crate) fn value_of_rows(usage: SubqueryUsage, rows: Vec<Vec<Value>>) -> Result<Value> {
+    let count = rows.len();
+    let rows = rows.into_iter();
+    Ok(match usage {
+        SubqueryUsage::Scalar if count > 1 => {
+            return Err(Error::invalid(
+                "A subquery that stands for one value has given several rows.",
+            )
+            .with_state(state::CARDINALITY));
+        }
+        SubqueryUsage::Scalar => rows.flatten().next().into(),
+        SubqueryUsage::Exists | SubqueryUsage::In => (count > 0).into(),
+        SubqueryUsage::Array => Value::Array(rows.flatten().collect()),
+        SubqueryUsage::Rows => Value::Array(rows.map(Value::Struct).collect()),
+        SubqueryUsage::Extremes => {
+            let (nulls, mut values): (Vec<_>, Vec<_>) = rows.flatten().partition(Value::is_null);
+            values.sort_by(standard_order);
+            Value::Array(
+                [values.first(), values.last(), nulls.first()]
+                    .into_iter()
+                    .flatten()
+                    .cloned()
+                    .collect(),
+            )
+        }
+    })
 }
 
 impl expression::Subquery for Subquery {
@@ -173,6 +187,10 @@ impl expression::Subquery for Subquery {
             return None;
         }
         self.times.first()?.as_ref()
+    }
+
+    fn answer_slot(&self) -> Option<usize> {
+        self.answer_slot
     }
 
     fn evaluate(&self, mut arguments: Vec<Value>, context: &mut Context) -> Result<Value> {

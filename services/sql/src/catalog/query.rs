@@ -4,7 +4,7 @@ use ottla_streams::StreamsConfig;
 use serde::{Deserialize, Serialize};
 
 use super::settings::SINK_ORDERED;
-use super::{Column, Settings, Source, SourceWindow};
+use super::{Column, Rebuild, Settings, Source, SourceWindow, View};
 use crate::plan::{Plan, Target};
 use crate::run::{Environment, Job, Lookup, retention_ms};
 use crate::syntax::{self, CustomTypes, Query, SourceKind, Statement, Window};
@@ -67,6 +67,15 @@ pub struct PersistentQuery {
     /// Whether its sources' columns were widened, so that its state has numbers of narrower types.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_widened: bool,
+    /// Whether all the rows that it has written to a table name it in a header.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) marks_all_rows: bool,
+    /// `None` for a query of ksqlDB's planner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) view: Option<View>,
+    /// `None` unless it has taken over the rows of earlier queries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rebuild: Option<Rebuild>,
 }
 
 /// The time of a query's statement, and the limits that it has then taken from its topics.
@@ -241,11 +250,13 @@ impl PersistentQuery {
     /// Returns the server's Streams configuration `base`, overridden by the query's own settings.
     pub fn streams_config(&self, service_id: &str, base: StreamsConfig) -> StreamsConfig {
         let needs_transactions = |plan: Plan| plan.needs_transactions();
-        let settings = if self.writes_sink() && self.plan().is_ok_and(needs_transactions) {
-            &self.settings.with_transactions()
-        } else {
-            &self.settings
-        };
+        let takes_rows_back = self.view.is_some() || self.rebuild.is_some();
+        let settings =
+            if takes_rows_back || self.writes_sink() && self.plan().is_ok_and(needs_transactions) {
+                &self.settings.with_transactions()
+            } else {
+                &self.settings
+            };
         let message_bytes_max = self
             .creation
             .and_then(|creation| creation.message_bytes_max);
@@ -265,11 +276,28 @@ impl PersistentQuery {
     pub fn build(&self, environment: &Environment) -> Result<Job> {
         // The query may have come through the command topic, and not from a statement.
         crate::topics::check_writable(&self.sink.topic)?;
-        Job::persistent(&self.plan()?, self, environment)
+        match self.view_plan() {
+            Some(plan) => Job::of_view(&plan?, self, environment),
+            None => Job::persistent(&self.plan()?, self, environment),
+        }
     }
 
     /// Describes the plan and the topology as text.
     pub fn explain(&self) -> Result<Explanation> {
+        if let Some(plan) = self.view_plan().transpose()? {
+            let job = Job::of_view(&plan, self, &Environment::default())?;
+            let sources = plan.inputs.iter().map(|input| input.source.name.clone());
+            return Ok(Explanation {
+                kind: SourceKind::Table,
+                sources: sources.collect(),
+                sink: Some(self.sink.name.clone()),
+                window: None,
+                steps: plan.describe().join("\n"),
+                topology: job.topology.describe(),
+                columns: plan.columns,
+            });
+        }
+
         let plan = self.plan()?;
         let job = Job::persistent(&plan, self, &Environment::default())?;
         Ok(Explanation::of(&plan, Some(self.sink.name.clone()), &job))
@@ -279,6 +307,10 @@ impl PersistentQuery {
     /// parallel. Windowed queries downstream rely on that order. `partitions` is the output topic's
     /// partition count.
     pub(crate) fn choose_sink_order(&mut self, partitions: i32) -> Result<()> {
+        if self.view.is_some() {
+            return Ok(());
+        }
+
         let plan = self.plan()?;
         let has_tasks = self.partitions.iter().any(|count| *count > 1);
         let stays = self.partitions == [partitions]
@@ -300,15 +332,24 @@ impl PersistentQuery {
         Ok(())
     }
 
-    /// Rebuilds the query's plan from its stored `SELECT`. Fails if a newer version of the planner
-    /// created the query.
-    pub(crate) fn plan(&self) -> Result<Plan> {
+    /// Fails if a newer version of the planner created the query.
+    pub(super) fn check_version(&self) -> Result<()> {
         if self.planner_version > PLANNER_VERSION {
             let message = format!(
                 "Query {} was made by a newer version of Ottla. Upgrade this server.",
                 self.id
             );
             return Err(Error::new(ErrorKind::NotBuilt, message));
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the query's plan from its stored `SELECT`. Fails for a view: see
+    /// [`Self::view_plan`].
+    pub(crate) fn plan(&self) -> Result<Plan> {
+        self.check_version()?;
+        if self.view.is_some() {
+            return Err(Error::invalid(format!("Query {} is a view.", self.id)));
         }
 
         let Statement::Query(query) = syntax::parse(&self.select, &CustomTypes::new())? else {

@@ -46,6 +46,9 @@ pub struct Source {
     /// For an undeclared topic, the observations from which its columns were inferred.
     #[serde(skip)]
     pub(crate) observed: Option<Arc<TopicInference>>,
+    /// Whether `*` gives the columns in their order, as a view's query has, and not the keys first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_order: bool,
     /// The number of trailing columns that `*` leaves out.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unlisted: usize,
@@ -142,6 +145,7 @@ impl Source {
             open: None,
             is_captured: false,
             lacks_versions: false,
+            keeps_order: false,
             unlisted: 0,
             is_starred: false,
         }

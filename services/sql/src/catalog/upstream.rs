@@ -32,7 +32,7 @@ impl Catalog {
         ended
             .chain(
                 writers
-                    .filter_map(|writer| writer.stages(service_id))
+                    .filter_map(|writer| writer.writing_stages(service_id))
                     .flatten(),
             )
             .collect()
@@ -44,7 +44,7 @@ impl Catalog {
         let mut all = Vec::new();
         for last in self.writers_of_topic(topic) {
             for writer in self.upstream_queries(last).into_iter().chain([last]) {
-                let stages = writer.stages(service_id).unwrap_or_default();
+                let stages = writer.writing_stages(service_id).unwrap_or_default();
                 all.extend(stages.into_iter().map(|stage| (writer.id.clone(), stage)));
             }
         }
@@ -100,7 +100,10 @@ impl Catalog {
     /// Tells whether a query's cache may have merged some of the changes in the topic of `table`.
     pub(crate) fn is_written_by_cache(&self, table: &Source) -> bool {
         let writes_all = |writer: &PersistentQuery| {
-            writer.settings.cache_bytes() == Some(0) || self.needs_every_change(writer)
+            // A view merges the changes between two commits, and a rebuilt table has no history.
+            let has_versions = writer.view.is_none() && writer.rebuild.is_none();
+            has_versions
+                && (writer.settings.cache_bytes() == Some(0) || self.needs_every_change(writer))
         };
         table.kind == SourceKind::Table
             && table.is_derived
@@ -110,7 +113,7 @@ impl Catalog {
     /// Returns the persistent queries that write their results to `topic`.
     fn writers_of_topic<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a PersistentQuery> {
         self.queries()
-            .filter(move |query| query.writes_sink() && query.sink.topic == topic)
+            .filter(move |query| query.is_writing() && query.sink.topic == topic)
     }
 
     /// Returns all queries that feed `query`, directly or indirectly, in upstream-first order.
@@ -128,7 +131,7 @@ impl Catalog {
             };
             match self
                 .queries()
-                .find(|writer| writer.writes_sink() && is_read(writer) && seen.insert(&writer.id))
+                .find(|writer| writer.is_writing() && is_read(writer) && seen.insert(&writer.id))
             {
                 Some(writer) => path.push(writer),
                 None => {
@@ -145,6 +148,19 @@ impl Catalog {
 }
 
 impl PersistentQuery {
+    fn is_writing(&self) -> bool {
+        self.writes_sink() && !self.is_building()
+    }
+
+    /// Returns the stages that its rows pass, without the one that only reads its own topic.
+    fn writing_stages(&self, service_id: &str) -> Option<Vec<Stage>> {
+        let mut stages = self.stages(service_id)?;
+        if self.rebuild.is_some() {
+            stages.retain(|stage| stage.inputs.iter().all(|topic| **topic != self.sink.topic));
+        }
+        Some(stages)
+    }
+
     /// Tells whether a push query that joins this query's output table must wait for this query to
     /// catch up. It must, unless this query is paused and the push query's `settings` join against
     /// current rows rather than rows at the event's time.
@@ -186,7 +202,7 @@ impl PersistentQuery {
 
     /// Describes each of the query's subtopologies by its topics and the consumer group in which it
     /// commits offsets. Returns `None` if the topology cannot be built.
-    fn stages(&self, service_id: &str) -> Option<Vec<Stage>> {
+    pub(crate) fn stages(&self, service_id: &str) -> Option<Vec<Stage>> {
         let config = self.streams_config(service_id, StreamsConfig::new("unused", "unused:9092"));
         self.build(&Environment::default())
             .ok()?

@@ -4,7 +4,7 @@ use super::decide::{StatementValidator, capitalized_kind, format_command_id};
 use super::properties::{COMMON, Properties, WITHOUT_QUERY, prefixed};
 use super::{Change, Contents, Decision, Effect, RETENTION_FROM_WRITE, TopicFacts};
 use crate::catalog::{
-    Column, Creation, OFFSET_RESET, PLANNER_VERSION, PersistentQuery, Purpose,
+    Catalog, Column, Creation, OFFSET_RESET, PLANNER_VERSION, PersistentQuery, Purpose,
     RETENTION_MS_DEFAULT, Role, Settings, Source, kind_name,
 };
 use crate::format::registered::{self, Registration};
@@ -18,6 +18,15 @@ use crate::{Error, Result, Type};
 
 const TOPIC_CHARS_MAX: usize = 249;
 const RESERVED_QUERY_IDS: [&str; 4] = ["CSAS_", "CTAS_", "CST_", "INSERTQUERY_"];
+
+/// A new stream or table, with all that it needs.
+pub(super) struct Planned {
+    pub source: Source,
+    pub query: Option<PersistentQuery>,
+    /// The creation of its topic, unless that exists.
+    pub topic: Option<Effect>,
+    registrations: Vec<Registration>,
+}
 
 impl StatementValidator<'_> {
     /// Validates `CREATE STREAM` or `CREATE TABLE`, and returns its command with the topic and
@@ -54,18 +63,34 @@ impl StatementValidator<'_> {
         with.check(
             &[
                 COMMON,
-                if create.query.is_none() {
-                    WITHOUT_QUERY
-                } else {
+                if create.has_query() {
                     &[]
+                } else {
+                    WITHOUT_QUERY
                 },
             ]
             .concat(),
         )?;
 
-        let plan = create
-            .query
-            .as_ref()
+        if create.keeps_state && old.is_none() {
+            self.catalog.find(name)?;
+        }
+
+        let Some(view) = create.view.as_ref().filter(|_| self.may_be_view(create)) else {
+            return self.put(create, self.planned_by_ksql(create)?);
+        };
+        // `CREATE TABLE` keeps ksqlDB's plan where there is one, with its keys and its times.
+        let of_ksql = create.query.is_some() && !self.prefers_view(create);
+        if of_ksql && let Ok(planned) = self.planned_by_ksql(create) {
+            return self.put(create, planned);
+        }
+        self.put(create, self.planned_view(create, view)?)
+    }
+
+    /// Plans a declaration, or a query by ksqlDB's rules.
+    fn planned_by_ksql(&self, create: &Create) -> Result<Planned> {
+        let plan = create.query.as_ref();
+        let plan = plan
             .map(|query| self.plan(query, Target::New))
             .transpose()?;
         let mut source = match &plan {
@@ -73,17 +98,35 @@ impl StatementValidator<'_> {
             None => self.declared_source(create)?,
         };
         self.keep_stored_types(&mut source);
+
+        let inputs = plan.iter().flat_map(|plan| &plan.inputs);
+        let inputs = Vec::from_iter(inputs.map(|input| input.source.clone()));
+        self.planned(create, source, &inputs, |source, retention_ms| {
+            self.query_of(create, source, retention_ms)
+        })
+    }
+
+    /// Completes a new stream or table whose query reads `inputs`, if it has one. `query` makes
+    /// that query from the result and its retention.
+    pub(super) fn planned(
+        &self,
+        create: &Create,
+        mut source: Source,
+        inputs: &[Source],
+        query: impl FnOnce(&Source, Option<i64>) -> Result<Option<PersistentQuery>>,
+    ) -> Result<Planned> {
+        let with = Properties(&create.properties);
         source.timestamp = with.timestamp()?;
         RowTime::new(&source).map_err(|error| with.locate("TIMESTAMP", error))?;
         source.check()?;
 
-        let topic = self.create_topic_effect(create, &source, plan.as_ref())?;
-        let registrations = self.registrations(&mut source, plan.is_some())?;
+        let topic = self.create_topic_effect(create, &source, inputs)?;
+        let registrations = self.registrations(&mut source, create.has_query())?;
         let retention_ms = match self.request.cluster.topic(&source.topic) {
             Some(facts) => facts.retention_ms,
-            None => self.retention_ms(create, plan.as_ref())?,
+            None => self.retention_ms(create, inputs)?,
         };
-        let mut query = self.query_of(create, &source, retention_ms)?;
+        let mut query = query(&source, retention_ms)?;
         let partitions = match topic {
             Some(Effect::CreateTopic { partitions, .. }) => partitions,
             _ => self.topic_metadata(&source)?.partitions,
@@ -91,29 +134,47 @@ impl StatementValidator<'_> {
         query
             .iter_mut()
             .try_for_each(|query| query.choose_sink_order(partitions))?;
-        if let Some(old) = old {
-            self.prepare_replacement(old, &source, query.as_mut())
-                .map_err(|error| error.at(name.span))?;
-        }
+        Ok(Planned {
+            source,
+            query,
+            topic,
+            registrations,
+        })
+    }
+
+    /// Returns the decision that adds a stream or table, or replaces the one of its name.
+    fn put(&self, create: &Create, mut planned: Planned) -> Result<Decision> {
+        let succession = self
+            .succeed(create, &mut planned)
+            .map_err(|error| error.at(create.name.span))?;
+        let Planned {
+            source,
+            query,
+            topic,
+            registrations,
+        } = planned;
 
         let message = match &query {
-            Some(query) if plan.is_some() => format!("Created query with ID {}", query.id),
+            Some(query) if succession.is_beside_old => format!(
+                "Created query with ID {}. It replaces the present one once it has caught up.",
+                query.id
+            ),
+            Some(query) if create.has_query() => format!("Created query with ID {}", query.id),
             _ => format!("{} created", capitalized_kind(create.kind)),
         };
         let query_id = query.as_ref().map(|query| query.id.clone());
-        let decision = self.decision(
-            Change::Put {
-                source: Some(source),
-                query,
-            },
-            command_id,
-            message,
-        );
+        let change = Change::Put {
+            source: (!succession.is_beside_old).then_some(source),
+            query,
+        };
+        let command_id = format_command_id(kind_name(create.kind), &create.name, "create");
         Ok(Decision {
             effects: topic.into_iter().collect(),
             query_id,
+            warnings: succession.warnings,
+            must_be_empty: succession.must_be_empty,
             registrations,
-            ..decision
+            ..self.decision(change, command_id, message)
         })
     }
 
@@ -173,6 +234,7 @@ impl StatementValidator<'_> {
             sink,
             facts.retention_ms,
         )?;
+        check_topology(&query)?;
         query.choose_sink_order(facts.partitions)?;
 
         let change = Change::Put {
@@ -225,7 +287,11 @@ impl StatementValidator<'_> {
     }
 
     /// Takes the limits of a new query from its `sources`, and from its result's `retention_ms`.
-    fn creation(&self, sources: &[Source], retention_ms: Option<i64>) -> Result<Creation> {
+    pub(super) fn creation(
+        &self,
+        sources: &[Source],
+        retention_ms: Option<i64>,
+    ) -> Result<Creation> {
         // A joined row may hold a record of each source.
         let mut message_bytes_max = None::<i32>;
         for source in sources {
@@ -243,9 +309,9 @@ impl StatementValidator<'_> {
 
     /// Returns the retention of a new topic: the longest that the statement names, or else that of
     /// the query's first source.
-    fn retention_ms(&self, create: &Create, plan: Option<&Plan>) -> Result<Option<i64>> {
-        match (named_retention_ms(create)?, plan) {
-            (None, Some(plan)) => Ok(self.topic_metadata(&plan.inputs[0].source)?.retention_ms),
+    fn retention_ms(&self, create: &Create, inputs: &[Source]) -> Result<Option<i64>> {
+        match (named_retention_ms(create)?, inputs.first()) {
+            (None, Some(first)) => Ok(self.topic_metadata(first)?.retention_ms),
             (named, _) => Ok(named),
         }
     }
@@ -253,14 +319,9 @@ impl StatementValidator<'_> {
     /// Gives the result of a query that replaces another the column types that it was stored with,
     /// wherever both queries compute the same type.
     fn keep_stored_types(&self, sink: &mut Source) {
-        let mut writers = self.catalog.writers_of(&sink.name);
-        let Some(running) = writers
-            .find(|query| query.purpose == Purpose::Create)
-            .cloned()
-        else {
+        let Some(running) = self.catalog.filler_of(&sink.name).cloned() else {
             return;
         };
-        drop(writers);
         let computed = running.plan().map(|plan| plan.columns).unwrap_or_default();
         let before = computed.iter().zip(&running.sink.columns);
         for (column, (computed, stored)) in sink.columns.iter_mut().zip(before) {
@@ -271,7 +332,7 @@ impl StatementValidator<'_> {
     }
 
     /// Returns the partition count of each source's topic.
-    fn partitions(&self, sources: &[Source]) -> Result<Vec<i32>> {
+    pub(super) fn partitions(&self, sources: &[Source]) -> Result<Vec<i32>> {
         sources
             .iter()
             .map(|source| Ok(self.topic_metadata(source)?.partitions))
@@ -279,7 +340,7 @@ impl StatementValidator<'_> {
     }
 
     /// Returns the metadata of the source's topic, and fails if that topic does not exist.
-    fn topic_metadata(&self, source: &Source) -> Result<TopicFacts> {
+    pub(super) fn topic_metadata(&self, source: &Source) -> Result<TopicFacts> {
         let missing = || {
             Error::invalid(format!(
                 "The topic {} of {} does not exist.",
@@ -296,14 +357,14 @@ impl StatementValidator<'_> {
     /// Starts the definition of the stream or table in a `CREATE` statement, with its topic and
     /// formats but no columns yet. For `CREATE … AS SELECT`, `parent` is the input from which it
     /// inherits format options.
-    fn source_without_columns(
+    pub(super) fn source_without_columns(
         &self,
         create: &Create,
         [key, value]: [Format; 2],
         parent: Option<&Source>,
     ) -> Result<Source> {
         let with = Properties(&create.properties);
-        let topic = topic_name(create, self.request.settings)?;
+        let topic = self.catalog.topic_of(create, self.request.settings)?;
         Ok(Source {
             key_format: with.encoding(true, key, parent.map(|parent| &parent.key_format))?,
             value_format: with.encoding(false, value, parent.map(|parent| &parent.value_format))?,
@@ -324,7 +385,7 @@ impl StatementValidator<'_> {
     /// Sets whether the key and the value of the stream or table `source` are each serialised as a
     /// struct of columns or as a bare value. `one_key` and `one_value` say whether each has only
     /// one column.
-    fn choose_wrapping(
+    pub(super) fn choose_wrapping(
         &self,
         create: &Create,
         source: &mut Source,
@@ -475,10 +536,16 @@ impl StatementValidator<'_> {
         sink.columns = plan.columns.clone();
         sink.window = plan.window;
         self.choose_wrapping(create, &mut sink, [keys == 1, plan.values.len() == 1])?;
+        self.check_schema_ids(create, &mut sink)?;
+        Ok(sink)
+    }
 
+    /// Fails unless the schemas that a statement names by their ids begin with its query's columns.
+    pub(super) fn check_schema_ids(&self, create: &Create, sink: &mut Source) -> Result<()> {
+        let with = Properties(&create.properties);
         for is_key in [true, false] {
             if sink.part(is_key).0.schema_id.is_some() {
-                let known = registered::columns(&mut sink, is_key, self.request.registry)?;
+                let known = registered::columns(sink, is_key, self.request.registry)?;
                 let own = sink.part(is_key).1;
                 if !known.starts_with(&own) {
                     let [known, own] = [known, own].map(|all| {
@@ -494,7 +561,7 @@ impl StatementValidator<'_> {
                 }
             }
         }
-        Ok(sink)
+        Ok(())
     }
 
     /// Plans the creation of the Kafka topic behind a new stream or table. Returns `None` if the
@@ -503,7 +570,7 @@ impl StatementValidator<'_> {
         &self,
         create: &Create,
         source: &Source,
-        plan: Option<&Plan>,
+        inputs: &[Source],
     ) -> Result<Option<Effect>> {
         let with = Properties(&create.properties);
         let name = &source.topic;
@@ -545,9 +612,8 @@ impl StatementValidator<'_> {
             };
         }
 
-        let parent = plan
-            .map(|plan| self.topic_metadata(&plan.inputs[0].source))
-            .transpose()?;
+        let parent = inputs.first();
+        let parent = parent.map(|first| self.topic_metadata(first)).transpose()?;
         let missing = || {
             with.blame(
                 "KAFKA_TOPIC",
@@ -556,16 +622,11 @@ impl StatementValidator<'_> {
         };
         let mut configs = vec![("cleanup.policy", policy.to_owned())];
         if policy != "compact" {
-            let retention_ms = self.retention_ms(create, plan)?;
+            let retention_ms = self.retention_ms(create, inputs)?;
             configs.extend(retention_ms.map(|ms| ("retention.ms", ms.to_string())));
         }
-        if let Some(plan) = plan {
-            let sources: Vec<_> = plan
-                .inputs
-                .iter()
-                .map(|input| input.source.clone())
-                .collect();
-            let bytes = self.creation(&sources, None)?.message_bytes_max;
+        if !inputs.is_empty() {
+            let bytes = self.creation(inputs, None)?.message_bytes_max;
             configs.extend(bytes.map(|bytes| ("max.message.bytes", bytes.to_string())));
             // A row has the time of its event, however far that is from the clock.
             if source.kind == SourceKind::Stream {
@@ -647,13 +708,12 @@ impl StatementValidator<'_> {
             source.name.to_uppercase(),
             self.catalog.next_number()
         );
-        self.query(id, purpose, select, sources, source.clone(), retention_ms)
-            .map(Some)
+        let query = self.query(id, purpose, select, sources, source.clone(), retention_ms)?;
+        check_topology(&query).map(|()| Some(query))
     }
 
-    /// Creates the definition of a persistent query. Validates it by building its topology, as each
-    /// server will do to run it.
-    fn query(
+    /// Creates the definition of a persistent query.
+    pub(super) fn query(
         &self,
         id: String,
         purpose: Purpose,
@@ -662,6 +722,9 @@ impl StatementValidator<'_> {
         sink: Source,
         retention_ms: Option<i64>,
     ) -> Result<PersistentQuery> {
+        sources
+            .iter()
+            .try_for_each(|source| self.check_stays_readable(source))?;
         self.note_contents(&mut sources);
         // The topic of a source table may be yet to be created.
         let is_missing = purpose == Purpose::Keep && self.topic_metadata(&sink).is_err();
@@ -675,7 +738,7 @@ impl StatementValidator<'_> {
         if purpose == Purpose::Create && settings.get(OFFSET_RESET).is_none() {
             settings.set(OFFSET_RESET, "earliest")?;
         }
-        let query = PersistentQuery {
+        Ok(PersistentQuery {
             id,
             statement: self.text.to_owned(),
             sources,
@@ -694,15 +757,10 @@ impl StatementValidator<'_> {
             saves_offsets: true,
             creation: Some(creation),
             is_widened: false,
-        };
-
-        local_task(
-            query.build(&Environment::default())?.topology,
-            &query.settings,
-            true,
-            0,
-        )
-        .map(|_| query)
+            marks_all_rows: true,
+            view: None,
+            rebuild: None,
+        })
     }
 
     /// Decides, by the records that a new query's `sources` have now, how it treats their tables.
@@ -720,88 +778,12 @@ impl StatementValidator<'_> {
                 has_backlog && has_records(source) && self.catalog.is_written_by_cache(source);
         }
     }
+}
 
-    /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the
-    /// queries that read `old`. Then updates `query` to inherit the id and state of the query that
-    /// fills `old`.
-    fn prepare_replacement(
-        &self,
-        old: &Source,
-        new: &Source,
-        query: Option<&mut PersistentQuery>,
-    ) -> Result<()> {
-        let values = |source: &Source| source.part(false).1;
-        let changes = [
-            (old.kind != new.kind, "its kind"),
-            (old.topic != new.topic, "its topic"),
-            (
-                !old.keys().eq(new.keys()) || old.window != new.window,
-                "its key",
-            ),
-            (
-                !values(new).starts_with(&values(old)),
-                "its columns, except by new ones at the end",
-            ),
-            (
-                !old.key_format.is_compatible_with(&new.key_format)
-                    || !old.value_format.is_compatible_with(&new.value_format),
-                "its formats",
-            ),
-            (old.timestamp != new.timestamp, "its TIMESTAMP"),
-        ];
-
-        let running = self
-            .catalog
-            .writers_of(&old.name)
-            .find(|query| query.purpose == Purpose::Create);
-        let topics = |query: &PersistentQuery| {
-            query
-                .sources
-                .iter()
-                .map(|source| source.topic.clone())
-                .collect::<Vec<_>>()
-        };
-        let change = match (
-            changes.iter().find(|(is_changed, _)| *is_changed),
-            running,
-            query,
-        ) {
-            (Some((_, change)), ..) => change,
-            (None, None, _) => return Ok(()),
-            (None, Some(_), None) => "that a query fills it",
-            (None, Some(running), Some(query)) if topics(running) != topics(query) => {
-                "the sources of its query"
-            }
-            (None, Some(running), Some(query)) => {
-                query.id = running.id.clone();
-                query.is_paused = running.is_paused;
-                query.planner_version = running.planner_version;
-                query.partitions = running.partitions.clone();
-                query.sink_order = running.sink_order;
-                query.saves_offsets = running.saves_offsets;
-                query.creation = running.creation;
-                query.is_widened = running.is_widened;
-                for (source, stored) in query.sources.iter_mut().zip(&running.sources) {
-                    source.is_captured = stored.is_captured;
-                    source.lacks_versions = stored.lacks_versions;
-                }
-                if self.request.settings.get(OFFSET_RESET).is_none() {
-                    match running.settings.get(OFFSET_RESET) {
-                        Some(start) => query.settings.set(OFFSET_RESET, start)?,
-                        None => _ = query.settings.unset(OFFSET_RESET),
-                    }
-                }
-                if running.plan()?.state == query.plan()?.state {
-                    return Ok(());
-                }
-                "the joins, groups, windows or aggregates of its query"
-            }
-        };
-        Err(Error::invalid(format!(
-            "CREATE OR REPLACE of {} cannot change {change}. Drop it, or choose another name.",
-            quoted(&old.name)
-        )))
-    }
+/// Validates a query by building its topology, as each server will do to run it.
+pub(super) fn check_topology(query: &PersistentQuery) -> Result<()> {
+    let topology = query.build(&Environment::default())?.topology;
+    local_task(topology, &query.settings, true, 0).map(drop)
 }
 
 /// Returns the longer of a statement's `RETENTION_MS` and the `RETENTION` of its window.
@@ -821,7 +803,7 @@ fn named_retention_ms(create: &Create) -> Result<Option<i64>> {
 /// Tells whether the key format `KAFKA` can encode these key columns: at most one, of a supported
 /// primitive type. This decides whether a query's output can inherit that format from an input
 /// topic that has no declared stream or table.
-fn fits_kafka_format(keys: &[Column]) -> bool {
+pub(super) fn fits_kafka_format(keys: &[Column]) -> bool {
     keys.len() <= 1
         && keys.iter().all(|column| {
             matches!(
@@ -831,21 +813,35 @@ fn fits_kafka_format(keys: &[Column]) -> bool {
         })
 }
 
+impl Catalog {
+    /// Returns the topic of a `CREATE` statement. A table that is replaced keeps its own, unless
+    /// the statement names one.
+    pub(super) fn topic_of(&self, create: &Create, settings: &Settings) -> Result<String> {
+        let is_named = Properties(&create.properties)
+            .text("KAFKA_TOPIC")?
+            .is_some();
+        match self.source(&create.name.text) {
+            Some(old) if old.is_derived && create.has_query() && !is_named => Ok(old.topic.clone()),
+            _ => topic_name(create, settings),
+        }
+    }
+}
+
 /// Returns the Kafka topic of a `CREATE STREAM` or `CREATE TABLE`, from its `KAFKA_TOPIC` property.
 /// With `AS SELECT`, the default is the stream's or table's name after a configured prefix. Fails
 /// if the topic name is missing or invalid.
-pub(super) fn topic_name(create: &Create, settings: &Settings) -> Result<String> {
+fn topic_name(create: &Create, settings: &Settings) -> Result<String> {
     let with = Properties(&create.properties);
-    let name = match (with.text("KAFKA_TOPIC")?, &create.query) {
+    let name = match (with.text("KAFKA_TOPIC")?, create.has_query()) {
         (Some(name), _) => name,
-        (None, Some(_)) => format!(
+        (None, true) => format!(
             "{}{}",
             settings
                 .get("ksql.output.topic.name.prefix")
                 .unwrap_or_default(),
             create.name.text
         ),
-        (None, None) => return Err(Error::invalid("WITH needs KAFKA_TOPIC.").at(create.name.span)),
+        (None, false) => return Err(Error::invalid("WITH needs KAFKA_TOPIC.").at(create.name.span)),
     };
     let is_plain = name
         .chars()

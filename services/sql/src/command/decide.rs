@@ -1,6 +1,5 @@
 //! Deciding a statement: all but `CREATE STREAM`, `CREATE TABLE` and `INSERT INTO`.
 
-use super::create::topic_name;
 use super::{Change, Command, Decision, Effect, Request};
 use crate::catalog::{
     Catalog, Column, Creation, Explanation, Purpose, Role, Settings, Source, kind_name,
@@ -72,19 +71,20 @@ impl Catalog {
     /// Returns the statement's source and sink topics, whose metadata `Self::decide` needs to
     /// validate it.
     pub fn topics_of(&self, statement: &Statement, settings: &Settings) -> Vec<String> {
-        let (sink, query) = match statement {
-            Statement::Create(create) => (topic_name(create, settings).ok(), create.query.as_ref()),
-            Statement::InsertInto { target, query, .. } => (
-                self.source(&target.text).map(|source| source.topic.clone()),
-                Some(&**query),
-            ),
+        let sink = match statement {
+            Statement::Create(create) => self.topic_of(create, settings).ok(),
+            Statement::InsertInto { target, .. } => {
+                self.source(&target.text).map(|source| source.topic.clone())
+            }
             Statement::Explain(statement) => return self.topics_of(statement, settings),
-            _ => (None, None),
+            _ => return Vec::new(),
         };
-        let sources = query
-            .iter()
-            .flat_map(|query| query.relations())
-            .filter_map(|relation| self.source(&relation.name.text));
+        let names = statement
+            .relations()
+            .into_iter()
+            .map(|relation| &relation.name.text);
+        let sources =
+            names.filter_map(|name| self.source(name).or(self.source(&name.to_uppercase())));
         sources
             .map(|source| source.topic.clone())
             .chain(sink)
@@ -138,6 +138,8 @@ impl Decision {
             message,
             query_id: None,
             command_id,
+            warnings: Vec::new(),
+            must_be_empty: None,
             registrations: Vec::new(),
         }
     }

@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, OFFSET_RESET, PersistentQuery, Source};
 use crate::command::{Decision, Effect, Request};
 use crate::format::Survey;
 use crate::run::Environment;
-use crate::syntax::{ExprKind, Query, SelectItem, SourceKind, Statement};
+use crate::syntax::{ExprKind, Query, Select, SelectItem, SourceKind, Statement};
 use crate::topics::{self, check_writable};
 use crate::{Error, Result, entity};
 
@@ -23,10 +23,6 @@ pub struct Change {
     /// The catalogue with the command.
     pub after: Catalog,
     pub started: Option<PersistentQuery>,
-    pub warnings: Vec<String>,
-    /// A topic that must have no records, and the error to give if it has some. Nothing may be
-    /// applied before the caller has looked.
-    pub must_be_empty: Option<(String, Error)>,
     is_creation: bool,
 }
 
@@ -34,22 +30,32 @@ impl<H: Host> Executor<'_, H> {
     /// Infers the columns of each topic that the statement's query reads directly, without a
     /// declared stream or table.
     pub async fn undeclared(&self, statement: Option<&Statement>) -> Result<Vec<Found>, H::Error> {
-        let (Some(query), mut all) = (statement.and_then(query_of), Vec::new()) else {
+        let Some(statement) = statement else {
             return Ok(Vec::new());
         };
-        for name in Vec::from_iter(
-            query
-                .relations()
-                .map(|relation| &relation.name)
-                .filter(|name| self.host.catalog().source(&name.text).is_none()),
-        ) {
+        let select = match statement {
+            Statement::Create(create) if let (None, Some(view)) = (&create.query, &create.view) => {
+                view.select.clone()
+            }
+            _ if let Some(query) = query_of(statement) => query.into(),
+            _ => return Ok(Vec::new()),
+        };
+
+        let mut all = Vec::<Found>::new();
+        for name in select.relations().iter().map(|relation| &relation.name) {
+            let is_known = self
+                .find_declared(self.host.catalog(), &name.text)
+                .is_some();
+            if is_known || all.iter().any(|found| found.source.name == name.text) {
+                continue;
+            }
+
             let topics = self.host.topics().await?;
             let Some(topic) = topics::named(name, topics.keys().map(String::as_str))? else {
                 continue;
             };
             let mut found = self.infer(topic).await?;
-            let is_taken =
-                matches!(statement, Some(Statement::Create(create)) if create.name == *name);
+            let is_taken = matches!(statement, Statement::Create(create) if create.name == *name);
             let refusal = match found.notice.take() {
                 _ if is_taken => Some(format!(
                     "The query reads the topic {topic}, so its result needs another name."
@@ -64,24 +70,27 @@ impl<H: Host> Executor<'_, H> {
                 Err(Error::invalid(sentence).at(name.span))
             })?;
             if self.settings.get(OFFSET_RESET) != Some("latest") {
-                found.source = self.survey(found.source, query).await?;
+                found.source = self.survey(found.source, &select).await?;
             }
-            found.source = found.source.for_query(query).into_stored(&name.text);
-            if let Some(Statement::Create(create)) = statement
+            if let Some(query) = select.queries().last() {
+                found.source = found.source.for_block(query, |name| select.names(name));
+            }
+            found.source = found.source.into_stored(&name.text);
+            if let Statement::Create(create) = statement
                 && create.or_replace
+                && let Some(running) = self.host.catalog().filler_of(&create.name.text)
+                && running.view.is_none()
             {
-                for running in self.host.catalog().writers_of(&create.name.text) {
-                    found.source.continue_from(running)?;
-                }
+                found.source.continue_from(running)?;
             }
             all.push(found);
         }
         Ok(all)
     }
 
-    /// Extends the columns that were inferred from a sample to the whole backlog of `query`. Once
+    /// Extends the columns that were inferred from a sample to the whole backlog of `select`. Once
     /// it runs, its keys and its earlier rows cannot change.
-    async fn survey(&self, source: Source, query: &Query) -> Result<Source, H::Error> {
+    async fn survey(&self, source: Source, select: &Select) -> Result<Source, H::Error> {
         // One word among numbers must not take the operators of numbers from the query.
         let is_copied = |item: &SelectItem| match item {
             SelectItem::Single { expr, .. } => {
@@ -89,8 +98,9 @@ impl<H: Host> Executor<'_, H> {
             }
             _ => true,
         };
-        let may_mix =
-            query.filter.is_none() && query.joins.is_empty() && query.select.iter().all(is_copied);
+        let may_mix = select.as_query().is_some_and(|query| {
+            query.filter.is_none() && query.joins.is_empty() && query.select.iter().all(is_copied)
+        });
 
         let topic = source.topic.clone();
         let mut survey = Survey::new(source, self.host.environment().registry, may_mix)?;
@@ -106,7 +116,7 @@ impl<H: Host> Executor<'_, H> {
     pub async fn decide(&self, parsed: &Parsed, undeclared: &[Found]) -> Result<Change, H::Error> {
         let before = self.host.catalog();
         let statement = parsed.statement().expect("a bounded query is no change");
-        let decision = self
+        let mut decision = self
             .with_planning_context(before, statement, undeclared, |catalog, request| {
                 catalog.decide(statement, &parsed.text, request)
             })
@@ -132,23 +142,19 @@ impl<H: Host> Executor<'_, H> {
 
         // A stream cannot take rows back, so reading its sources again would give each row twice.
         let is_creation = matches!(statement, Statement::Create(_));
-        let must_be_empty = match &started {
-            Some(query)
-                if is_creation
-                    && self.settings.get(OFFSET_RESET).is_none()
-                    && before.has_former_rows_of(query) =>
-            {
-                Some((query.sink.topic.clone(), repeats_rows(&query.sink.topic)))
-            }
-            _ => None,
-        };
+        if let Some(query) = &started
+            && is_creation
+            && self.settings.get(OFFSET_RESET).is_none()
+            && before.has_former_rows_of(query)
+        {
+            let topic = &query.sink.topic;
+            decision.must_be_empty = Some((topic.clone(), repeats_rows(topic)));
+        }
 
         Ok(Change {
-            must_be_empty,
             decision,
             after,
             started,
-            warnings: Vec::new(),
             is_creation,
         })
     }
@@ -157,8 +163,8 @@ impl<H: Host> Executor<'_, H> {
     /// returns the catalogue change. The declaration lasts until the process exits.
     pub async fn declare(&self, parsed: &Parsed) -> Result<Change, H::Error> {
         match parsed.statement() {
-            Some(create @ (Statement::CreateType { .. } | Statement::Create(_)))
-                if query_of(create).is_none() => {}
+            Some(Statement::CreateType { .. }) => {}
+            Some(Statement::Create(create)) if !create.has_query() => {}
             _ => return Err(Error::invalid(NEEDS_SERVER).into()),
         }
 
@@ -202,8 +208,8 @@ impl<H: Host> Executor<'_, H> {
         // `INSERT INTO` then adds the rows that the same SELECT has given. Over a declared stream
         // it begins at the end.
         let declared = || {
-            let relations = query_of(statement).into_iter().flat_map(Query::relations);
-            relations.filter_map(|relation| known.source(&relation.name.text))
+            let relations = statement.relations().into_iter();
+            relations.filter_map(|relation| self.find_declared(known, &relation.name.text))
         };
         let has_stream = declared().any(|source| source.kind == SourceKind::Stream);
         if !undeclared.is_empty() && !has_stream && settings.get(OFFSET_RESET).is_none() {
@@ -215,6 +221,10 @@ impl<H: Host> Executor<'_, H> {
             if let Some(mut facts) = self.host.facts(&name).await? {
                 if reads_table {
                     facts.contents = self.host.contents(&name).await;
+                }
+                if matches!(statement, Statement::Create(create) if create.kind == SourceKind::Table && create.has_query())
+                {
+                    self.host.history(&name, &mut facts).await?;
                 }
                 topics.insert(name, facts);
             }
@@ -262,6 +272,7 @@ impl Change {
         }
         let mut entity = entity::status(&self.decision, sequence_number);
         entity["warnings"] = self
+            .decision
             .warnings
             .iter()
             .map(|message| json!({"message": message}))

@@ -128,8 +128,12 @@ impl<H: Host> Executor<'_, H> {
 
         let notices = self.host.notices(query);
         if !notices.is_empty() {
-            let notice =
-                |notice: &Notice| json!({"type": "WAITING", "message": notice.to_string()});
+            let notice = |notice: &Notice| match notice {
+                Notice::Builds(percent) => {
+                    json!({"type": "BUILDING", "message": notice.to_string(), "percent": percent})
+                }
+                _ => json!({"type": "WAITING", "message": notice.to_string()}),
+            };
             description["queryNotices"] = notices.iter().map(notice).collect();
         }
         description

@@ -59,7 +59,15 @@ impl Session {
         let body = Select::parse(&text, types, self.dialect).and_then(|select| match select {
             Some((select, false)) => Ok(Body::Select(select)),
             Some((select, true)) => Ok(Body::Explain(select)),
-            None => syntax::parse(&text, types).map(Body::Other),
+            None => {
+                let mut statement = syntax::parse_in(&text, types, self.dialect)?;
+                if let Statement::Create(create) = &mut statement
+                    && let Some(view) = &mut create.view
+                {
+                    view.zone = self.facts.variables.get("timezone").cloned();
+                }
+                Ok(Body::Other(statement))
+            }
         });
         Ok(Parsed {
             body: body.map_err(|error| (error, text.clone()))?,

@@ -155,8 +155,8 @@ impl<H: Host> Executor<'_, H> {
                     )
                 });
                 let keeper = catalog
-                    .writers_of(&source.name)
-                    .find(|writer| writer.is_materialized() && writer.sink == *source);
+                    .filler_of(&source.name)
+                    .filter(|writer| writer.is_materialized() && writer.sink == *source);
                 return Ok(Found {
                     source: source.clone(),
                     sampled: None,

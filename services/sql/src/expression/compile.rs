@@ -1,12 +1,11 @@
 //! Compiles a syntax tree into a typed expression.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use super::common_type::{decimal_type, parse_literal, unify, unify_results};
-use super::extension::{misplaced_extension_error, outer_value};
+use super::extension::misplaced_extension_error;
 use super::predicate::PartialComparison;
-use super::{Expression, Frame, Node, Operation, Scope, arithmetic, cast, postgres};
+use super::{Expression, Frame, Node, Operation, Reads, Scope, arithmetic, cast, postgres};
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
 use crate::values::SessionZone;
 use crate::{Error, Label, Result, Type, Value, functions};
@@ -16,8 +15,8 @@ use crate::{Error, Label, Result, Type, Value, functions};
 pub(crate) struct Compiler<'a> {
     pub scope: &'a Scope,
     /// The parameters of the enclosing lambdas, outermost first.
-    variables: Vec<(String, Type)>,
-    columns: BTreeSet<usize>,
+    pub(super) variables: Vec<(String, Type)>,
+    pub(super) reads: Reads,
     /// The positions of the columns that stand for expressions.
     computed: Vec<(&'a Expr, usize)>,
 }
@@ -32,7 +31,7 @@ impl<'a> Compiler<'a> {
         Compiler {
             scope,
             variables: Vec::new(),
-            columns: BTreeSet::new(),
+            reads: Reads::default(),
             computed,
         }
     }
@@ -50,7 +49,7 @@ impl<'a> Compiler<'a> {
         compiler
             .check_storable(&root)
             .map_err(|error| error.at(expr.span))?;
-        Ok(Expression::new(root, compiler.columns, expr))
+        Ok(Expression::new(root, compiler.reads, expr))
     }
 
     /// Fails in a streaming query if the node's type cannot be written to state stores and topics.
@@ -87,9 +86,9 @@ impl<'a> Compiler<'a> {
         &self.scope.zone
     }
 
-    /// Returns the indexes of the columns that the compiled expressions refer to.
-    pub(crate) fn into_columns(self) -> BTreeSet<usize> {
-        self.columns
+    /// Returns the values that the compiled expressions read.
+    pub(crate) fn into_reads(self) -> Reads {
+        self.reads
     }
 
     /// Compiles an expression into a typed node.
@@ -158,7 +157,7 @@ impl<'a> Compiler<'a> {
                 array,
             } => self.quantified(value, *operator, *is_all, array),
             ExprKind::Planned { id, arguments } => self.subquery(*id, arguments),
-            ExprKind::Outer { slot, ty, times } => outer_value(*slot, ty, times.as_ref()),
+            ExprKind::Outer { slot, ty, times } => self.outer_value(*slot, ty, times.as_ref()),
             ExprKind::Row(_)
             | ExprKind::Aggregate(_)
             | ExprKind::Over(..)
@@ -202,7 +201,7 @@ impl<'a> Compiler<'a> {
 
     /// Builds the node that reads the column at `index`, and records the column as used.
     fn column(&mut self, index: usize) -> Node {
-        self.columns.insert(index);
+        self.reads.columns.insert(index);
         let ty = self.scope.columns()[index].ty.clone();
         let times = self.scope.times(index);
         self.scope

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::PoisonError;
 
-use super::{Compiler, Context, Node, Operation};
+use super::{Compiler, Context, Expression, Node, Operation};
 use crate::error::state;
 use crate::syntax::{Expr, ExprKind};
 use crate::{Error, Result, Type, Value};
@@ -24,6 +24,18 @@ pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
     /// Runs the subquery and returns its result. `arguments` are the values that it takes from the
     /// enclosing queries.
     fn evaluate(&self, arguments: Vec<Value>, context: &mut Context) -> Result<Value>;
+
+    /// In a view, returns the slot of [`Context::outer`] that has the subquery's result.
+    fn answer_slot(&self) -> Option<usize>;
+}
+
+/// A use of a subquery in a view, which joins each row with its answer.
+#[derive(Clone, Debug)]
+pub(crate) struct SubqueryCall {
+    /// The subquery's number in its statement.
+    pub id: usize,
+    pub slot: usize,
+    pub arguments: Vec<Expression>,
 }
 
 impl Compiler<'_> {
@@ -37,10 +49,61 @@ impl Compiler<'_> {
             .get(id)
             .cloned();
         let subquery = subquery.ok_or_else(misplaced_subquery_error)?;
+        if let Some(slot) = subquery.answer_slot() {
+            return self.answer(&*subquery, id, slot, arguments);
+        }
 
         let mut arguments = self.nodes(arguments)?;
         let ty = subquery.bind(&mut arguments)?;
         Ok(Node::new(Operation::Subquery(subquery, arguments), ty))
+    }
+
+    /// Compiles a use of a subquery in a view, as the reading of its answer from `slot`.
+    fn answer(
+        &mut self,
+        subquery: &dyn Subquery,
+        id: usize,
+        slot: usize,
+        arguments: &[Expr],
+    ) -> Result<Node> {
+        if !self.variables.is_empty() {
+            return Err(Error::not_built("In a view, a subquery inside a lambda"));
+        }
+
+        let mut nodes = Vec::new();
+        let mut reads = Vec::new();
+        for argument in arguments {
+            let mut compiler = Compiler::new(self.scope);
+            nodes.push(compiler.node(argument)?);
+            reads.push(compiler.into_reads());
+        }
+
+        let ty = subquery.bind(&mut nodes)?;
+        let compiled = nodes.into_iter().zip(reads).zip(arguments);
+        let arguments = compiled.map(|((node, reads), expr)| Expression::new(node, reads, expr));
+        self.reads.subqueries.push(SubqueryCall {
+            id,
+            slot,
+            arguments: arguments.collect(),
+        });
+        let times = subquery
+            .times()
+            .filter(|times| times.has_leaf(Type::is_time));
+        self.outer_value(slot, &ty, times)
+    }
+
+    /// Compiles the reading of an enclosing query's value from its `slot` in the context.
+    pub(super) fn outer_value(
+        &mut self,
+        slot: usize,
+        ty: &Type,
+        times: Option<&Type>,
+    ) -> Result<Node> {
+        self.reads.slots.insert(slot);
+        Ok(Node {
+            times: times.cloned().map(Box::new),
+            ..Node::new(Operation::Outer(slot), ty.clone())
+        })
     }
 
     /// Compiles `TRY_CAST`, which gives NULL where a cast fails.
@@ -59,14 +122,6 @@ impl Compiler<'_> {
             constant => constant,
         })
     }
-}
-
-/// Compiles the reading of an enclosing query's value from its `slot` in the context.
-pub(super) fn outer_value(slot: usize, ty: &Type, times: Option<&Type>) -> Result<Node> {
-    Ok(Node {
-        times: times.cloned().map(Box::new),
-        ..Node::new(Operation::Outer(slot), ty.clone())
-    })
 }
 
 /// Fails for a form that the planner replaces wherever it is allowed.

@@ -62,6 +62,8 @@ impl Column {
 pub struct Rules {
     /// Whether values and states have to fit stores and topics, as in a push or persistent query.
     pub(crate) is_running: bool,
+    /// Whether the result is a view's, so that an expression must always give a row the same value.
+    pub(crate) is_maintained: bool,
     /// Whether aggregates take rows back, as those over a table do.
     pub(crate) retracts: bool,
     /// Whether the states of aggregates are merged, as those of sessions are.

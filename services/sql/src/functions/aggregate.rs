@@ -8,8 +8,7 @@ mod sketch;
 mod sums;
 
 use std::borrow::Cow;
-use std::cmp::Ordering::{Greater, Less};
-use std::collections::BTreeSet;
+use std::cmp::Ordering::{self, Greater, Less};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -222,6 +221,17 @@ pub(super) trait Aggregator: Debug + Send + Sync {
         fail("a row cannot be taken out")
     }
 
+    /// Returns `Less` if the result is the least input that is not NULL, and `Greater` if it is the
+    /// greatest.
+    fn extreme(&self) -> Option<Ordering> {
+        None
+    }
+
+    /// Tells whether the state is all the inputs.
+    fn buffers(&self) -> bool {
+        false
+    }
+
     /// Computes the aggregate's value from its accumulated state. By default, the state is the
     /// value.
     fn result(&self, state: &Value) -> Value {
@@ -319,11 +329,10 @@ impl Aggregate {
             },
         };
 
-        let columns: BTreeSet<usize> = compiler.into_columns();
         let state_type = state_type.unwrap_or_else(|| ty.clone());
         Ok(Aggregate {
             name,
-            input: Expression::new(input, columns, call),
+            input: Expression::new(input, compiler.into_reads(), call),
             method,
             ty,
             state_type,
@@ -410,6 +419,30 @@ impl Aggregate {
         self.method
             .undo(state, &input)
             .map_err(|failure| format!("{}: {}", self.name, failure.0))
+    }
+
+    /// Tells whether an input can be taken out of the state again, by [`Self::undo_input`].
+    pub(crate) fn can_undo_input(&self) -> bool {
+        self.method.can_undo()
+    }
+
+    pub(crate) fn undo_input(
+        &self,
+        state: &mut Value,
+        input: &Value,
+    ) -> Result<(), EvaluationError> {
+        self.method.undo(state, input)
+    }
+
+    /// Returns `Less` if the result is the least input that is not NULL, and `Greater` if it is the
+    /// greatest.
+    pub(crate) fn extreme(&self) -> Option<Ordering> {
+        self.method.extreme()
+    }
+
+    /// Tells whether the state is all the inputs.
+    pub(crate) fn buffers(&self) -> bool {
+        self.method.buffers()
     }
 
     /// Returns the aggregate's value for the rows added so far.

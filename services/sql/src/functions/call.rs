@@ -37,6 +37,15 @@ pub(crate) fn compile_call(
     distinct: bool,
 ) -> Result<Node> {
     let function = overload::function(compiler, name)?;
+    if compiler.scope.rules.is_maintained
+        && let Some(reason) = instability(function.name, arguments.len())
+    {
+        let name = &name.text;
+        return Err(Error::invalid(format!(
+            "A view cannot keep {name} up to date: {reason}. Use it in a SELECT that reads the view."
+        )));
+    }
+
     let misuse = match function.kind() {
         Kind::Scalar if !distinct => return bind(compiler, function, arguments),
         Kind::Scalar => "is no aggregate function, so it takes no DISTINCT",
@@ -49,6 +58,20 @@ pub(crate) fn compile_call(
         }
     };
     Err(Error::invalid(format!("{} {misuse}.", function.name)).with_state(state::GROUPING))
+}
+
+/// Explains why a call with `count` arguments may give one row two values, if it may.
+fn instability(name: &str, count: usize) -> Option<&'static str> {
+    match (name, count) {
+        ("RANDOM" | "UUID", _) => Some("it gives another value each time"),
+        ("NOW" | "CURRENT_DATE" | "LOCALTIMESTAMP", _)
+        | ("UNIX_DATE" | "UNIX_TIMESTAMP", 0)
+        | ("AGE", 1) => Some("its value changes while no row does"),
+        ("CURRENT_USER" | "SESSION_USER" | "USER" | "CURRENT_SETTING" | "SET_CONFIG", _) => {
+            Some("its value belongs to a session")
+        }
+        _ => None,
+    }
 }
 
 /// Compiles a call of a table function such as `EXPLODE`, which turns one row into several. The

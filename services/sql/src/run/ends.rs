@@ -2,6 +2,7 @@
 
 use bigdecimal::{BigDecimal, ToPrimitive as _};
 use ottla_client::ConsumerRecord;
+use ottla_formats::topic::QUERY_HEADER;
 use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Result};
 
 use super::misfits::Misfits;
@@ -23,6 +24,8 @@ pub(super) struct SourceDecoder {
     misfits: Option<Misfits>,
     is_table: bool,
     is_captured: bool,
+    /// Whether a record without a value is a row too.
+    keeps_tombstones: bool,
     /// The window by which the NULL key of a joined table differs from those of the other tables.
     null_mark: Option<(i64, i64)>,
     environment: Environment,
@@ -54,6 +57,7 @@ impl SourceDecoder {
             misfits: None,
             is_table: input.source.kind == SourceKind::Table,
             is_captured: input.source.is_captured,
+            keeps_tombstones: false,
             null_mark: None,
             environment: environment.clone(),
             fails_on_time: settings.flag("ksql.timestamp.throw.on.invalid") == Some(true),
@@ -66,6 +70,15 @@ impl SourceDecoder {
     pub(super) fn widening(self, input: &Input, reads_objects: bool) -> crate::Result<Self> {
         let misfits = Misfits::new(input, reads_objects, self.environment.registry.clone())?;
         Ok(Self { misfits, ..self })
+    }
+
+    /// Has the decoder of a view's `input` give the rows that a bounded query sees.
+    pub(super) fn of_view(self, input: &Input) -> Self {
+        Self {
+            is_captured: true,
+            keeps_tombstones: input.source.guess.is_some() && !self.is_table,
+            ..self
+        }
     }
 
     /// Keeps the row of a table's NULL group from matching that of another input. `index` is the
@@ -189,6 +202,9 @@ impl Decoder<Key, Row> for SourceDecoder {
             self.stop_for(misfits.other_types(&raw.into(), &reading, &values))?;
         }
 
+        // The header says who has written a record, so it must not pass on to another topic.
+        let mut headers = raw.headers.clone();
+        headers.retain(|(name, _)| name != QUERY_HEADER);
         let null_mark = self.null_mark.filter(|_| reading.key == [Value::Null]);
         Ok(Some(Record {
             key: Key {
@@ -196,9 +212,9 @@ impl Decoder<Key, Row> for SourceDecoder {
                 window: reading.window.or(null_mark),
                 route: None,
             },
-            value: Row((!reading.is_tombstone).then_some(values)),
+            value: Row((!reading.is_tombstone || self.keeps_tombstones).then_some(values)),
             timestamp: reading.timestamp_ms,
-            headers: raw.headers.clone(),
+            headers,
         }))
     }
 }

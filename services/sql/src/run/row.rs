@@ -3,7 +3,7 @@
 //! Both begin with [`VERSION`]. Then each value is a tag and its content. The bytes of integers,
 //! times and strings sort as their values do, so a range of keys is a range of a store.
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use ottla_client::partitioner::murmur2;
 use ottla_formats::decimal;
 use ottla_streams::{ErrorKind, Result, Serde, not_null};
@@ -166,8 +166,42 @@ fn serialized(value: &impl Serde) -> Result<Option<Bytes>> {
     Ok(value.serialize_into(&mut bytes)?.then(|| bytes.into()))
 }
 
+/// Appends `values`, without a version.
+pub(crate) fn put_values<'a>(bytes: &mut Vec<u8>, values: impl IntoIterator<Item = &'a Value>) {
+    values.into_iter().for_each(|value| put(bytes, value));
+}
+
+/// Reads the first `width` values that [`put_values`] has written, with room for `spare` more.
+pub(crate) fn take_values(bytes: &[u8], width: usize, spare: usize) -> Result<Vec<Value>> {
+    let mut input = Input {
+        rest: bytes,
+        depth: 0,
+    };
+    let mut values = Vec::with_capacity(width + spare);
+    for _ in 0..width {
+        values.push(input.value().ok_or_else(malformed)?);
+    }
+    Ok(values)
+}
+
+/// Appends a number in few bytes, which sort as the numbers do.
+pub(crate) fn put_number(bytes: &mut Vec<u8>, number: i64) {
+    put_integer(bytes, 1, number);
+}
+
+/// Takes what [`put_number`] has written from the start of `bytes`.
+pub(crate) fn take_number(bytes: &mut Bytes) -> Result<i64> {
+    let mut input = Input {
+        rest: bytes,
+        depth: 0,
+    };
+    let number = input.take().and_then(|[tag]| input.integer(tag)?.as_i64());
+    bytes.advance(bytes.len() - input.rest.len());
+    number.ok_or_else(malformed)
+}
+
 /// Builds the error for bytes that are no valid key or row.
-fn malformed() -> ottla_streams::Error {
+pub(crate) fn malformed() -> ottla_streams::Error {
     ErrorKind::Deserialization.because("it is no row of a query")
 }
 

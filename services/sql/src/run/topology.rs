@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
+use ottla_streams::{Consumed, KStream, KTable, StreamsBuilder, Topology};
 
 use super::aggregation::{SharedAggregation, aggregate};
 use super::ends::{SinkTypes, SourceDecoder, TimestampAssigner};
@@ -14,10 +14,10 @@ use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, StoreContents};
 use super::truncates::Truncates;
-use super::{Environment, Evaluator, joins, stop_at_limit};
+use super::{Environment, Evaluator, joins, publisher, stop_at_limit};
 use crate::catalog::{OFFSET_RESET, PersistentQuery, Purpose, Settings, SinkOrder, TABLE_ROWS};
 use crate::expression::{Context, Expression};
-use crate::format::{PayloadWriter, RowWriter};
+use crate::format::PayloadWriter;
 use crate::plan::Plan;
 use crate::select::Explosion;
 use crate::syntax::SourceKind;
@@ -25,7 +25,7 @@ use crate::values::weight;
 use crate::{Result, Value};
 
 /// The store of a table's result, or of its aggregates.
-pub(super) const RESULT_STORE: &str = "Result";
+pub(crate) const RESULT_STORE: &str = "Result";
 /// The most memory that the rows take which table functions make of one row.
 const EXPLODED_BYTES_MAX: usize = 128 << 20;
 /// The most that expressions may add to one row, beyond twice its size.
@@ -111,11 +111,7 @@ impl Job {
                 };
             }
 
-            let sink =
-                Produced::from(&*query.sink.topic).keeps_partition(query.sink_order.is_some());
-            result
-                .named("Sink")
-                .to(sink.encoder(RowWriter::new(&query.sink)?));
+            publisher::write(&assembly.builder, &result, query)?;
         }
 
         let table = (plan.kind == SourceKind::Table).then(|| {

@@ -37,7 +37,13 @@ const STRUCTURAL: &[&str] = &[
 
 /// Reads one statement, with or without its semicolon.
 pub fn parse(text: &str, types: &CustomTypes) -> Result<Statement> {
+    parse_in(text, types, Dialect::Ksql)
+}
+
+/// Reads one statement, in which the query of a view has `dialect`.
+pub(crate) fn parse_in(text: &str, types: &CustomTypes, dialect: Dialect) -> Result<Statement> {
     Parser::parse_complete(text, types, |parser| {
+        parser.view_dialect = dialect;
         let statement = parser.statement()?;
         parser.eat(";");
         Ok(statement)
@@ -72,6 +78,14 @@ pub(super) fn parse_select(
     })
 }
 
+/// Reads the text of a [`ViewQuery`](super::ViewQuery) again.
+pub(crate) fn parse_view(text: &str, types: &CustomTypes, dialect: Dialect) -> Result<Select> {
+    Parser::parse_complete(text, types, |parser| {
+        parser.view_dialect = dialect;
+        parser.view_query().map(|view| view.select)
+    })
+}
+
 /// Reads an expression.
 pub fn parse_expression(text: &str) -> Result<Expr> {
     Parser::parse_complete(text, &CustomTypes::new(), Parser::expression)
@@ -79,7 +93,11 @@ pub fn parse_expression(text: &str) -> Result<Expr> {
 
 /// Parses the whole text as a SQL type, such as `ARRAY<STRING>`. Custom types are not recognised.
 pub(crate) fn parse_type(text: &str) -> Result<Type> {
-    Parser::parse_complete(text, &CustomTypes::new(), Parser::ty)
+    Parser::parse_complete(text, &CustomTypes::new(), |parser| {
+        // A view's column may be a `DECIMAL` without a precision.
+        parser.is_bounded = true;
+        parser.ty()
+    })
 }
 
 /// Fails if a statement is longer than `MAX_STATEMENT_BYTES`.
@@ -99,6 +117,7 @@ pub(super) fn too_deep(span: Span) -> Error {
 }
 
 /// A recursive-descent parser of one SQL statement's tokens.
+#[derive(Clone)]
 struct Parser<'a> {
     text: &'a str,
     types: &'a CustomTypes,
@@ -114,6 +133,8 @@ struct Parser<'a> {
     /// True in a bounded query, which may have subqueries and windows.
     is_bounded: bool,
     select: Select,
+    /// The dialect in which the query of a view is read.
+    view_dialect: Dialect,
     /// The `WITH` queries that are in scope, as indexes into `select.named`.
     visible: Vec<usize>,
     /// The number of blocks and relations parsed so far.
@@ -153,6 +174,7 @@ impl<'a> Parser<'a> {
             is_select: false,
             is_bounded: false,
             select: Select::default(),
+            view_dialect: Dialect::Ksql,
             visible: Vec::new(),
             size: 0,
             recursion: 0,

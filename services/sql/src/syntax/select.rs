@@ -8,7 +8,7 @@ use crate::values::{SessionZone, postgres};
 use crate::{Result, Type};
 
 /// The SQL dialect of a bounded query, which decides its names, errors and function semantics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Dialect {
     /// ksqlDB's dialect.
     #[default]

@@ -1,6 +1,6 @@
 //! The tree of a statement.
 
-use super::{Expr, Literal, Name, Query};
+use super::{Expr, Literal, Name, Query, Relation, Select};
 use crate::{Span, Type};
 
 /// A parsed SQL statement in ksqlDB's grammar.
@@ -160,7 +160,55 @@ pub struct Create {
     /// The declared columns. Empty if there is a query.
     pub columns: Vec<ColumnDefinition>,
     pub properties: Vec<Property>,
+    /// The query after `AS`, if ksqlDB's grammar has it.
     pub query: Option<Query>,
+    /// The query of a table, if it is one of the bounded language.
+    pub view: Option<ViewQuery>,
+    /// Whether the table is called a `MATERIALIZED VIEW`.
+    pub is_view: bool,
+    /// True for `ALTER … AS`, which replaces the query from now on.
+    pub keeps_state: bool,
+}
+
+impl Create {
+    /// Tells whether the statement has `AS` and a query.
+    pub fn has_query(&self) -> bool {
+        self.query.is_some() || self.view.is_some()
+    }
+}
+
+/// A bounded query whose result is to be kept up to date.
+#[derive(Clone, Debug)]
+pub struct ViewQuery {
+    /// The query as it was written.
+    pub text: String,
+    pub select: Select,
+    /// The name of the session's time zone.
+    pub zone: Option<String>,
+}
+
+impl PartialEq for ViewQuery {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Statement {
+    /// Returns the names that the query of a `SELECT`, `CREATE … AS` or `INSERT INTO … SELECT`
+    /// reads, once per mention.
+    pub fn relations(&self) -> Vec<&Relation> {
+        match self {
+            Self::Create(create) => match (&create.query, &create.view) {
+                (Some(query), _) => query.relations().collect(),
+                (None, view) => view
+                    .iter()
+                    .flat_map(|view| view.select.relations())
+                    .collect(),
+            },
+            Self::InsertInto { query, .. } | Self::Query(query) => query.relations().collect(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// A column as declared in a SQL statement: its name, its type and an optional constraint, such as

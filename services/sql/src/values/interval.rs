@@ -119,6 +119,15 @@ impl Interval {
         })
     }
 
+    /// Returns the opposite interval, or `None` on overflow.
+    pub(crate) fn negated(self) -> Option<Self> {
+        Some(Self {
+            months: self.months.checked_neg()?,
+            days: self.days.checked_neg()?,
+            us: self.us.checked_neg()?,
+        })
+    }
+
     /// Multiplies or divides the interval, by applying `scale` to its months, days and
     /// microseconds. Fractions of months carry into days, and fractions of days into microseconds.
     /// Returns `None` on overflow.

@@ -204,7 +204,7 @@ impl Site {
                 replicas: 1,
                 retention_ms: None,
                 message_bytes_max: None,
-                contents: Contents::Unknown,
+                ..TopicFacts::default()
             },
         );
     }

@@ -130,7 +130,7 @@ impl Host for Snapshot<'_> {
             replicas: *first as i16,
             retention_ms: None,
             message_bytes_max: None,
-            contents: Contents::Unknown,
+            ..TopicFacts::default()
         }))
     }
 

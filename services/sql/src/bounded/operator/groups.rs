@@ -7,10 +7,12 @@ use indexmap::{IndexMap, IndexSet};
 use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::{Step, join_texts};
 use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::MemoryReservation;
 use crate::bounded::partial_groups::{Partial, PartialGroups};
 use crate::expression::Expression;
 use crate::functions::Aggregate;
+use crate::view::Relation;
 use crate::{Result, Value};
 
 /// Hash aggregation. An output row has the keys, the aggregates' results and the `GROUPING(…)`
@@ -252,6 +254,11 @@ impl HashAggregate {
 }
 
 impl Operator for HashAggregate {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = lowering.input(&self.input)?;
+        lowering.group(rows, &self.rule)
+    }
+
     fn step(&self) -> Step<'_> {
         let keys = if self.rule.keys.is_empty() {
             "all rows".into()

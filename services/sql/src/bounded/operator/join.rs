@@ -8,11 +8,13 @@ use std::sync::{Arc, OnceLock};
 use indexmap::IndexMap;
 
 use super::{ExecutionContext, NextResult, Operator, StopReason, Tree};
-use crate::Value;
 use crate::bounded::explain::{Step, join_texts};
 use crate::bounded::key::Key;
+use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::{MemoryReservation, estimated_row_bytes};
 use crate::expression::Expression;
+use crate::view::Relation;
+use crate::{Result, Value};
 
 /// A hash table of rows by key. It is filled before any operator that reads it is asked for a row.
 pub(in crate::bounded) type SharedTable = Arc<OnceLock<Table>>;
@@ -32,10 +34,10 @@ pub(in crate::bounded) struct Table {
 /// The build phase of a hash join, which reads all rows of one input into a [`Table`].
 #[derive(Debug)]
 pub(in crate::bounded) struct Stage {
-    input: Tree,
-    keys: Vec<Expression>,
+    pub input: Tree,
+    pub keys: Vec<Expression>,
     /// The columns that the table keeps.
-    kept: Vec<usize>,
+    pub kept: Vec<usize>,
     table: Table,
     pub result: SharedTable,
 }
@@ -138,6 +140,10 @@ fn built_table(table: &SharedTable) -> &Table {
 pub(in crate::bounded) struct MaterializedScan(pub SharedTable, pub usize);
 
 impl Operator for MaterializedScan {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        lowering.scan(&self.0)
+    }
+
     fn step(&self) -> Step<'_> {
         Step {
             table: Some(&self.0),
@@ -166,6 +172,13 @@ pub(in crate::bounded) struct Widen {
 }
 
 impl Operator for Widen {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let mut rows = self.input.lower(lowering)?;
+        rows.columns.splice(..0, vec![None; self.start]);
+        rows.columns.resize(self.width, None);
+        Ok(rows)
+    }
+
     fn step(&self) -> Step<'_> {
         Step::transparent(&self.input)
     }
@@ -314,6 +327,11 @@ impl Join {
 }
 
 impl Operator for Join {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.input.lower(lowering)?;
+        lowering.join(rows, &self.rule)
+    }
+
     fn step(&self) -> Step<'_> {
         let Rule {
             side,

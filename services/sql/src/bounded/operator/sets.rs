@@ -5,10 +5,12 @@ use std::collections::VecDeque;
 use indexmap::{IndexMap, IndexSet};
 
 use super::{ExecutionContext, NextResult, Operator, Tree};
-use crate::Value;
 use crate::bounded::explain::Step;
 use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::MemoryReservation;
+use crate::view::Relation;
+use crate::{Result, Value};
 
 /// The query operator for `DISTINCT`, which passes on only the first row for each combination of
 /// values in its chosen columns.
@@ -21,6 +23,11 @@ pub(in crate::bounded) struct Distinct {
 }
 
 impl Operator for Distinct {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = self.input.lower(lowering)?;
+        Ok(lowering.distinct(rows, &self.columns))
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new("Distinct", [&self.input])
     }
@@ -86,6 +93,11 @@ impl Sort {
 }
 
 impl Operator for Sort {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = lowering.input(&self.input)?;
+        Ok(lowering.sort(rows, &self.keys))
+    }
+
     fn step(&self) -> Step<'_> {
         let held = if self.wanted == usize::MAX {
             "all rows".into()
@@ -124,6 +136,12 @@ impl Operator for Sort {
 pub(in crate::bounded) struct UnionAll(pub VecDeque<Tree>);
 
 impl Operator for UnionAll {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let sides = self.0.iter().map(|side| side.lower(lowering));
+        let sides = sides.collect::<Result<_>>()?;
+        Ok(lowering.union(sides))
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new("Union", &self.0)
     }
@@ -150,6 +168,11 @@ pub(in crate::bounded) struct IntersectOrExcept {
 }
 
 impl Operator for IntersectOrExcept {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let sides = [self.left.lower(lowering)?, lowering.input(&self.right)?];
+        Ok(lowering.pair(sides, self.keeps_paired))
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new(
             if self.keeps_paired {

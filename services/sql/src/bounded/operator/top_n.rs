@@ -8,7 +8,9 @@ use indexmap::IndexMap;
 use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::Step;
 use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::MemoryReservation;
+use crate::view::Relation;
 use crate::{Result, Value};
 
 /// A query operator that keeps the first N rows of each key by sort order. It emits the kept rows
@@ -106,6 +108,11 @@ impl TopN {
 }
 
 impl Operator for TopN {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = lowering.input(&self.input)?;
+        Ok(lowering.top(rows, &self.rule))
+    }
+
     fn step(&self) -> Step<'_> {
         let ties = if self.rule.keeps_ties {
             ", with ties"

@@ -8,8 +8,11 @@ use indexmap::IndexSet;
 use super::{ExecutionContext, NextResult, Operator, Tree, groups};
 use crate::bounded::explain::Step;
 use crate::bounded::key::{Key, SortKey, compare};
-use crate::bounded::memory::MemoryReservation;
+use crate::bounded::lowering::Lowering;
+use crate::bounded::memory::{Memory, MemoryReservation};
+use crate::expression::Context;
 use crate::functions::Aggregate;
+use crate::view::Relation;
 use crate::{Error, Result, Value};
 
 /// The operator that computes window functions. Each input row holds the functions' operands and
@@ -90,6 +93,11 @@ struct Partition<'a> {
 }
 
 impl Operator for Window {
+    fn lower(&self, lowering: &mut Lowering<'_>) -> Result<Relation> {
+        let rows = lowering.input(&self.input)?;
+        Ok(lowering.over(rows, self))
+    }
+
     fn step(&self) -> Step<'_> {
         Step::new("Window functions, holding their input", &self.input)
     }
@@ -104,9 +112,9 @@ impl Operator for Window {
         }
 
         if self.input.take().is_some() {
-            Arc::clone(&self.calls)
-                .iter()
-                .try_for_each(|call| self.compute(call, run))?;
+            for call in &*self.calls {
+                call.compute(&mut self.rows, &mut self.account, run)?;
+            }
             self.rows.reverse();
         }
 
@@ -123,34 +131,36 @@ impl Operator for Window {
     }
 }
 
-impl Window {
-    /// Evaluates one window function, and appends its value to each row. The rows are first sorted
+impl Call {
+    /// Evaluates the window function, and appends its value to each row. The rows are first sorted
     /// by its `PARTITION BY` and `ORDER BY`.
-    fn compute(&mut self, call: &Call, run: &mut ExecutionContext<'_>) -> Result<()> {
-        self.rows.sort_by(|a, b| {
-            compare(&call.partition, a, b).then_with(|| compare(&call.order, a, b))
+    fn compute(
+        &self,
+        rows: &mut [Vec<Value>],
+        account: &mut MemoryReservation,
+        run: &mut ExecutionContext<'_>,
+    ) -> Result<()> {
+        rows.sort_by(|a, b| {
+            compare(&self.partition, a, b).then_with(|| compare(&self.order, a, b))
         });
-        for rows in self
-            .rows
-            .chunk_by_mut(|a, b| compare(&call.partition, a, b).is_eq())
-        {
+        for rows in rows.chunk_by_mut(|a, b| compare(&self.partition, a, b).is_eq()) {
             let is_start = |at: &usize| {
                 *at == 0
                     || *at == rows.len()
-                    || compare(&call.order, &rows[at - 1], &rows[*at]).is_ne()
+                    || compare(&self.order, &rows[at - 1], &rows[*at]).is_ne()
             };
             let starts = (0..=rows.len()).filter(is_start).collect();
             let mut partition = Partition {
-                call,
+                call: self,
                 rows,
                 starts,
                 covered: None,
                 seen: IndexSet::new(),
-                account: self.account.clone(),
+                account: account.clone(),
             };
             let results = (0..rows.len()).map(|at| {
                 let value = partition.value(at, run)?;
-                self.account.grow(value.weight() as isize).map(|()| value)
+                account.grow(value.weight() as isize).map(|()| value)
             });
             let results = results.collect::<Result<Vec<_>>>()?;
             rows.iter_mut()
@@ -158,6 +168,31 @@ impl Window {
                 .for_each(|(row, result)| row.push(result));
         }
         Ok(())
+    }
+}
+
+/// One function of a [`Window`], as a view computes it.
+#[derive(Clone, Debug)]
+pub(crate) struct WindowFunction(
+    pub(in crate::bounded) Arc<[Call]>,
+    pub(in crate::bounded) usize,
+);
+
+impl WindowFunction {
+    /// Sorts `rows`, and appends the function's value to each.
+    pub(crate) fn append_values(
+        &self,
+        rows: &mut [Vec<Value>],
+        context: &mut Context,
+    ) -> Result<()> {
+        let memory = Memory::new(usize::MAX);
+        let mut run = ExecutionContext {
+            context,
+            readers: &mut [],
+            memory: &memory,
+        };
+        run.context.pairs = 0;
+        self.0[self.1].compute(rows, &mut memory.new_reservation("OVER"), &mut run)
     }
 }
 

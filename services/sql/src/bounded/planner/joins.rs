@@ -208,6 +208,9 @@ impl Planner<'_> {
         reader.columns = columns.map(|(column, _)| column.name.clone()).collect();
         reader.may_mix = self.select.queries().all(is_plain_projection);
         reader.watch_map_keys(relation.expanded.take());
+        if self.scope.rules.is_maintained {
+            reader.source = input.as_source().cloned();
+        }
         self.readers[position] = reader;
 
         let scan = Scan::new(

@@ -315,12 +315,20 @@ impl Planner<'_> {
         }
 
         let (slots, arguments): (_, Vec<_>) = outer.into_iter().unzip();
+        let mut subquery = Subquery::new(usage, planned, slots, &self.memory);
+        if self.scope.rules.is_maintained {
+            subquery.answer_slot = Some(self.slots.len());
+            self.slots.push((Type::Boolean, None));
+        }
+
+        let subquery = Arc::new(subquery);
+        self.subqueries.push(Arc::clone(&subquery));
         let mut all = self
             .scope
             .subqueries
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        all.push(Arc::new(Subquery::new(usage, planned, slots, &self.memory)));
+        all.push(subquery);
         Expr::new(ExprKind::Planned {
             id: all.len() - 1,
             arguments: [arguments, sought].concat(),

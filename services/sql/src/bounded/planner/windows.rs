@@ -8,7 +8,7 @@ use crate::bounded::memory::MemoryReservation;
 use crate::bounded::operator::top_n::{Rule, TopN};
 use crate::bounded::operator::window::{Call, FrameEdge, Function, Window};
 use crate::bounded::operator::{Project, Tree};
-use crate::expression::{Column, Expression, Node, Operation, Scope, standard_type};
+use crate::expression::{Column, Expression, Node, Operation, Reads, Scope, standard_type};
 use crate::functions::Aggregate;
 use crate::syntax::{
     Arithmetic, Expr, ExprKind, FilteredCall, FrameBound, Name, Order, Unit, WindowSpec,
@@ -322,7 +322,10 @@ impl Windows {
             };
             let position = self.buffer_expression(Expression::new(
                 node,
-                [column].into(),
+                Reads {
+                    columns: [column].into(),
+                    ..Reads::default()
+                },
                 &Expr::number(column),
             ));
             self.kept.push((column, position));

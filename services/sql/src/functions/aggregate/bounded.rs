@@ -1,4 +1,4 @@
-//! The aggregates of standard SQL that only bounded queries have. Their states are never stored or
+//! The aggregates of standard SQL that only bounded queries and views have. Their states are never
 //! merged.
 
 use std::cmp::Ordering::{self, Greater, Less};
@@ -198,6 +198,10 @@ impl Aggregator for BufferedAggregate {
         Ok(())
     }
 
+    fn buffers(&self) -> bool {
+        true
+    }
+
     fn result(&self, state: &Value) -> Value {
         if items(state).is_empty() {
             Value::Null
@@ -245,6 +249,34 @@ struct ExactSum {
     is_mean: bool,
 }
 
+impl ExactSum {
+    /// Adds `input` to the sum if `sign` is 1, and subtracts it if `sign` is −1.
+    fn apply(state: &mut Value, input: &Value, sign: i64) -> Result<(), EvaluationError> {
+        if let [sum, Value::Int64(count)] = &mut items_mut(state)[..]
+            && !input.is_null()
+        {
+            *count += sign;
+            *sum = match sum
+                .as_i64()
+                .zip(input.as_i64())
+                .and_then(|(a, b)| a.checked_add(b.checked_mul(sign)?))
+            {
+                Some(sum) => sum.into(),
+                None if let Some(term) = values::to_decimal(input) => {
+                    let term = if sign < 0 { -term } else { term };
+                    values::to_decimal(sum).map(|sum| sum + term).into()
+                }
+                None => Some(Interval::of(input))
+                    .and_then(|term| if sign < 0 { term.negated() } else { Some(term) })
+                    .and_then(|term| Interval::of(sum).plus(term))
+                    .ok_or_else(out_of_range)?
+                    .into(),
+            };
+        }
+        Ok(())
+    }
+}
+
 impl Aggregator for ExactSum {
     fn initial(&self) -> Value {
         Value::Array(vec![Value::Int64(0); 2])
@@ -256,26 +288,15 @@ impl Aggregator for ExactSum {
         input: &Value,
         _: &mut Context,
     ) -> Result<(), EvaluationError> {
-        if let [sum, Value::Int64(count)] = &mut items_mut(state)[..]
-            && !input.is_null()
-        {
-            *count += 1;
-            *sum = match sum
-                .as_i64()
-                .zip(input.as_i64())
-                .and_then(|(a, b)| a.checked_add(b))
-            {
-                Some(sum) => sum.into(),
-                None if let Some(term) = values::to_decimal(input) => {
-                    values::to_decimal(sum).map(|sum| sum + term).into()
-                }
-                None => Interval::of(sum)
-                    .plus(Interval::of(input))
-                    .ok_or_else(out_of_range)?
-                    .into(),
-            };
-        }
-        Ok(())
+        Self::apply(state, input, 1)
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), EvaluationError> {
+        Self::apply(state, input, -1)
     }
 
     fn result(&self, state: &Value) -> Value {

@@ -65,6 +65,10 @@ impl Aggregator for MinMax {
         }
     }
 
+    fn extreme(&self) -> Option<Ordering> {
+        Some(self.0)
+    }
+
     fn splits(&self) -> bool {
         true
     }

@@ -2,8 +2,10 @@
 
 use super::{Parser, check_distinct};
 use crate::syntax::lexer::Kind;
+use crate::syntax::select::Block;
 use crate::syntax::{
-    ColumnDefinition, Constraint, Create, Name, Property, Show, SourceKind, Statement, Values,
+    ColumnDefinition, Constraint, Create, Emit, Name, Property, Show, SourceKind, Statement,
+    Values, ViewQuery,
 };
 use crate::{Error, Result};
 
@@ -137,21 +139,106 @@ impl Parser<'_> {
             });
         }
 
-        let kind = self.choose(SOURCE);
-        let kind = kind.ok_or_else(|| {
-            self.expected("STREAM, TABLE, TYPE, SOURCE CONNECTOR or SINK CONNECTOR")
+        if self.is(0, "VIEW") {
+            return Err(Error::invalid(
+                "A view is kept up to date in a topic here. Write CREATE MATERIALIZED VIEW.",
+            )
+            .at(self.span()));
+        }
+
+        let is_view = !is_source && self.is(0, "MATERIALIZED");
+        let kind = self.source_kind().ok_or_else(|| {
+            self.expected(
+                "STREAM, TABLE, MATERIALIZED VIEW, TYPE, SOURCE CONNECTOR or SINK CONNECTOR",
+            )
         })?;
         let if_not_exists = self.eat_if_not_exists();
         let mut create = Create {
             or_replace,
             if_not_exists,
             is_source,
+            is_view,
             ..self.definition(kind)?
         };
-        if create.columns.is_empty() && !is_source {
-            create.query = self.clause("AS", Self::query)?;
+        if create.columns.is_empty() && !is_source && self.eat("AS") {
+            self.result_query(&mut create)?;
+        } else if is_view {
+            return Err(self.expected("AS and a query, which names the columns"));
         }
         Ok(Statement::Create(Box::new(create)))
+    }
+
+    /// Consumes `STREAM`, `TABLE` or `MATERIALIZED VIEW`, which is a table.
+    fn source_kind(&mut self) -> Option<SourceKind> {
+        self.tried.push("MATERIALIZED");
+        if self.eat_all(&["MATERIALIZED", "VIEW"]) {
+            return Some(SourceKind::Table);
+        }
+        self.choose(SOURCE)
+    }
+
+    /// Parses the query after `AS`. That of a table is read by both grammars, and has to fit one.
+    fn result_query(&mut self, create: &mut Create) -> Result<()> {
+        if create.kind == SourceKind::Stream {
+            create.query = Some(self.query()?);
+            return Ok(());
+        }
+
+        let mut bounded = self.clone();
+        let view = bounded.view_query();
+        let query = self
+            .query()
+            .and_then(|query| self.expect_end().map(|()| query));
+        // The grammar that has read further has the better message.
+        let is_further = |error: &Error| {
+            error
+                .span()
+                .is_some_and(|it| it.start > bounded.span().start)
+        };
+        match (query, view) {
+            (Err(error), Err(_)) if is_further(&error) => return Err(error),
+            (Err(_), Err(error)) => return Err(error),
+            (query, view) => {
+                create.query = query.ok();
+                create.view = view.ok();
+            }
+        }
+        if create.query.is_none() {
+            self.position = bounded.position;
+        }
+        Ok(())
+    }
+
+    /// Parses a bounded query up to the end of the statement. `EMIT CHANGES` says nothing more.
+    pub(super) fn view_query(&mut self) -> Result<ViewQuery> {
+        let start = self.span();
+        self.is_select = true;
+        self.is_bounded = true;
+        self.select.dialect = self.view_dialect;
+        self.block()?;
+        _ = self.eat_all(&["EMIT", "CHANGES"]) || self.eat_all(&["WITH", "DATA"]);
+        self.expect_end()?;
+
+        let mut select = std::mem::take(&mut self.select);
+        for block in &mut select.blocks {
+            if let Block::Select(query, _) = block {
+                query.emit.take_if(|emit| *emit == Emit::Changes);
+            }
+        }
+        let span = self.since(start);
+        Ok(ViewQuery {
+            text: self.text[span.start..span.end].to_owned(),
+            select,
+            zone: None,
+        })
+    }
+
+    fn expect_end(&self) -> Result<()> {
+        if *self.kind() == Kind::End || self.is(0, ";") {
+            Ok(())
+        } else {
+            Err(self.expected("the end of the statement"))
+        }
     }
 
     /// Parses the name, columns and `WITH` properties of a stream or table.
@@ -175,6 +262,9 @@ impl Parser<'_> {
             columns,
             properties,
             query,
+            view: None,
+            is_view: false,
+            keeps_state: false,
         })
     }
 
@@ -306,8 +396,8 @@ impl Parser<'_> {
         }
 
         let kind = self
-            .choose(SOURCE)
-            .ok_or_else(|| self.expected("STREAM, TABLE, CONNECTOR or TYPE"))?;
+            .source_kind()
+            .ok_or_else(|| self.expected("STREAM, TABLE, MATERIALIZED VIEW, CONNECTOR or TYPE"))?;
         let if_exists = if_exists(self);
         let name = self.source_name()?;
         let delete_topic = self
@@ -330,9 +420,22 @@ impl Parser<'_> {
             });
         }
 
+        let is_view = self.is(0, "MATERIALIZED");
         let kind = self
-            .choose(SOURCE)
-            .ok_or_else(|| self.expected("STREAM, TABLE or SYSTEM"))?;
+            .source_kind()
+            .ok_or_else(|| self.expected("STREAM, TABLE, MATERIALIZED VIEW or SYSTEM"))?;
+        if kind == SourceKind::Table && (is_view || self.is(1, "AS") || self.is(1, "WITH")) {
+            let mut create = Create {
+                or_replace: true,
+                is_view,
+                keeps_state: true,
+                ..self.definition(kind)?
+            };
+            self.expect("AS")?;
+            self.result_query(&mut create)?;
+            return Ok(Statement::Create(Box::new(create)));
+        }
+
         let name = self.source_name()?;
         let added = self.list(|parser| {
             parser.expect("ADD")?;

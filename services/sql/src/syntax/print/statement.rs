@@ -67,6 +67,9 @@ impl Display for Statement {
                 write!(f, "DEFINE {name} = {}", quoted_text(value))
             }
             Statement::Undefine { name } => write!(f, "UNDEFINE {name}"),
+            Statement::Create(create) if create.keeps_state => {
+                f.write_str("ALTER ").and_then(|()| definition(create, f))
+            }
             Statement::Create(create) => {
                 write!(
                     f,
@@ -186,7 +189,11 @@ fn definition(create: &Create, f: &mut Formatter<'_>) -> fmt::Result {
     write!(
         f,
         "{} {}{}",
-        create.kind,
+        if create.is_view {
+            "MATERIALIZED VIEW".to_owned()
+        } else {
+            create.kind.to_string()
+        },
         text_if(create.if_not_exists, "IF NOT EXISTS "),
         create.name
     )?;
@@ -196,7 +203,10 @@ fn definition(create: &Create, f: &mut Formatter<'_>) -> fmt::Result {
         parenthesised(" ", &create.columns),
         with(&create.properties)
     )?;
-    optional(" AS ", create.query.as_ref()).fmt(f)
+    match (&create.query, &create.view) {
+        (None, Some(view)) => write!(f, " AS {}", view.text),
+        (query, _) => optional(" AS ", query.as_ref()).fmt(f),
+    }
 }
 
 /// Formats `words` followed by `items` in parentheses, or nothing if there are no items.
