@@ -68,10 +68,14 @@ impl Host for Context {
             Notice::Waits(reason) if self.has_logins() => Notice::Waits(redact_values(&reason)),
             notice => notice,
         };
+        let builds = query
+            .is_building()
+            .then(|| Notice::Builds(server.persistent.percent_of(&query.id)));
         waits
             .into_iter()
             .flatten()
             .map(notice)
+            .chain(builds)
             .into_set()
             .into_iter()
             .collect()
@@ -161,6 +165,18 @@ impl Host for Context {
             message_bytes_max: setting("max.message.bytes").and_then(|text| text.parse().ok()),
             ..TopicFacts::default()
         }))
+    }
+
+    async fn history(&self, topic: &str, facts: &mut TopicFacts) -> Result {
+        let spans = scan::spans_without_history(&self.clients, topic).await?;
+        facts.lacks_history = !spans.is_empty();
+        if facts.lacks_history {
+            // From here on, no partition lacks a record.
+            let oldest = timeout(SCAN_PATIENCE, read_first_records(self, spans, 1)).await;
+            let oldest = oldest.into_iter().flatten().flatten();
+            facts.begins_ms = oldest.map(|record| record.timestamp).max();
+        }
+        Ok(())
     }
 
     async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>> {

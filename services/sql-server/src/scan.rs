@@ -10,14 +10,15 @@ use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
 use ottla_base::tree::IntoTree as _;
-use ottla_kafka::admin::OffsetSpec;
+use ottla_kafka::admin::{ConfigResource, OffsetSpec};
 use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, OpenBatch, TopicPartition};
 use tokio::time::timeout;
 
-pub(crate) use self::gate::Gate;
+pub(crate) use self::gate::{Gate, Offsets, look_up};
 pub(crate) use self::merge::{Merge, TimedRecord};
 pub(crate) use self::newest::narrow_to_newest;
 pub(crate) use self::parallel::ParallelScan;
+use crate::context::Clients;
 use crate::error::{Code, Result};
 
 /// A scan that gets no further for so long fails, since a consumer would wait for ever.
@@ -70,6 +71,22 @@ pub(crate) async fn spans_of(admin: &Admin, topic: &str) -> Result<Spans> {
         (partition, start.offset..end.max(start.offset))
     };
     Ok(starts.into_iter().map(span).into_map())
+}
+
+/// Returns the offsets of those partitions of a topic that have lost records at their start. A
+/// topic that is only compacted keeps the last row of each key, wherever it begins.
+pub(crate) async fn spans_without_history(clients: &Clients, topic: &str) -> Result<Spans> {
+    let admin = clients.admin()?;
+    let mut spans = spans_of(&admin, topic).await?;
+    spans.retain(|_, span| span.start > 0);
+    if !spans.is_empty()
+        && let Ok(configs) = admin.describe_configs(ConfigResource::Topic(topic)).await
+        && let Some(policy) = configs.get("cleanup.policy")
+        && policy.value.as_deref() == Some("compact")
+    {
+        spans.clear();
+    }
+    Ok(spans)
 }
 
 /// Restricts `spans`, the offset range to scan in each partition, to `partitions` and `offsets`.

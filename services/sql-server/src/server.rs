@@ -1,5 +1,6 @@
 //! `ksql-server-start`: a server's life, and the state that its requests share.
 
+mod builds;
 pub(crate) mod config;
 mod offsets;
 mod persistent;

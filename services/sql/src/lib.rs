@@ -4,6 +4,7 @@
 #![warn(unreachable_pub)]
 
 pub mod bounded;
+mod build_watch;
 pub mod catalog;
 pub mod command;
 pub mod entity;
@@ -27,6 +28,7 @@ mod types;
 pub mod values;
 mod view;
 
+pub use build_watch::BuildWatch;
 use error::Span;
 pub use error::{Error, ErrorKind, Result};
 pub use join_gate::{JoinGate, OffsetLookup};

@@ -9,3 +9,4 @@ mod retractions;
 mod site;
 mod time;
 mod unordered;
+mod views;

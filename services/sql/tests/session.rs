@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ottla_client::ProducerRecord;
 use ottla_sql::Result;
 use ottla_sql::catalog::{Catalog, Settings};
-use ottla_sql::command::{Command, Contents, Decision, Effect, Request, TopicFacts};
+use ottla_sql::command::{Command, Decision, Effect, Request, TopicFacts};
 use ottla_sql::run::Environment;
-use ottla_sql::syntax::{self, Query, Statement};
+use ottla_sql::syntax::{self, Dialect, Query, Select, Statement};
 
 #[derive(Clone, Default)]
 pub struct Session {
@@ -82,4 +82,9 @@ pub fn query(text: &str) -> Query {
         panic!()
     };
     *query
+}
+
+pub fn parsed(text: &str) -> Select {
+    let parsed = Select::parse(text, &BTreeMap::new(), Dialect::default());
+    parsed.unwrap().unwrap().0
 }

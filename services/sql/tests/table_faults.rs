@@ -27,7 +27,7 @@ use ottla_streams::state::InMemory;
 use ottla_streams::{State, StreamsConfig};
 
 use self::process::Process;
-use crate::session::{Session, query};
+use crate::session::{Session, parsed};
 
 pub type Stage = delivery::Stage<Process>;
 
@@ -337,7 +337,7 @@ pub fn bounded(select: &str, sources: &[Source], records: &[ConsumerRecord]) -> 
         now_ms: 0,
         seed: 0,
     };
-    let mut plan = Plan::new(&query(select), inputs, options).unwrap();
+    let mut plan = Plan::of(&parsed(select), inputs, options).unwrap();
 
     for input in plan
         .scans()

@@ -318,12 +318,12 @@ impl Watcher {
 }
 
 /// The cluster's answer to an [`OffsetLookup`].
-enum Offsets {
+pub(crate) enum Offsets {
     Spans(Spans),
     Committed(BTreeMap<TopicPartition, CommittedOffset>),
 }
 
-async fn look_up(clients: &Clients, lookup: &OffsetLookup) -> Result<Offsets> {
+pub(crate) async fn look_up(clients: &Clients, lookup: &OffsetLookup) -> Result<Offsets> {
     match lookup {
         OffsetLookup::Spans(topics) => Ok(Offsets::Spans(spans_of_all(clients, topics).await?)),
         OffsetLookup::Committed(group) => {

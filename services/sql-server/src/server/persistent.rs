@@ -30,10 +30,10 @@ use tokio::time::sleep;
 
 use super::config::ServerConfig;
 use super::processing_log::ProcessingLog;
-use super::{Server, offsets};
+use super::{Server, builds, offsets};
 use crate::context::environment;
 use crate::error::{Error, Result};
-use crate::lock;
+use crate::{lock, scan};
 
 const OFFSETS_TOPIC: &str = "ottla.offsets.topic";
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
@@ -66,6 +66,8 @@ struct QuerySlot {
     settled: AtomicI64,
     /// The wider columns that the query has stopped for.
     widening: Mutex<Option<Widening>>,
+    /// How much of its sources the query has read, while it is building its table.
+    percent: Mutex<Option<u8>>,
 }
 
 /// The running Streams application of a persistent query, with its materialised table if it has
@@ -185,6 +187,11 @@ impl PersistentQueries {
     pub(crate) fn has_failed(&self, id: &str) -> bool {
         self.slot(id)
             .is_some_and(|slot| slot.has_failed.load(Ordering::Relaxed))
+    }
+
+    /// Returns how much of its sources a building query has read, if that is known.
+    pub(crate) fn percent_of(&self, id: &str) -> Option<u8> {
+        *lock(&self.slot(id)?.percent)
     }
 
     /// Returns a query's last errors with their times, the newest first.
@@ -407,6 +414,7 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
     let mut followed_end = None;
     let saves_offsets = server.config.kafka.get(OFFSETS_TOPIC) != Some("false");
     let mut saver = JoinSet::new();
+    let mut switcher = JoinSet::new();
     server.log.track(id);
 
     loop {
@@ -450,6 +458,19 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
             }
             Some(_) => {}
             None => saver.shutdown().await,
+        }
+
+        match to_run.filter(|query| query.is_building()) {
+            Some(query) if switcher.is_empty() => {
+                let slot = Arc::clone(&slot);
+                switcher.spawn(builds::switch_when_built(
+                    Arc::clone(&server),
+                    query.clone(),
+                    move |percent| *lock(&slot.percent) = percent,
+                ));
+            }
+            Some(_) => {}
+            None => switcher.shutdown().await,
         }
 
         if to_run.is_none() {
@@ -525,7 +546,16 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
 async fn widen(server: &Server, id: &str, widening: &Widening) -> Result<Option<u64>> {
     let written = server.commands.write(|| async {
         let catalog = Arc::clone(&server.commands.read().catalog);
-        let commands = catalog.widen(id, widening)?;
+        let mut incomplete = BTreeSet::new();
+        for topic in catalog.sources_of_views() {
+            if !scan::spans_without_history(&server.clients, &topic)
+                .await?
+                .is_empty()
+            {
+                incomplete.insert(topic);
+            }
+        }
+        let commands = catalog.widen(id, widening, &incomplete)?;
         let records = commands
             .iter()
             .map(|command| Record::new(format!("query/`{id}`/widen"), command.to_bytes()));

@@ -108,12 +108,13 @@ pub(crate) async fn execute_change(
         .as_ref()
         .filter(|id| server.persistent.has_failed(id));
     let error = failed.and_then(|id| server.persistent.errors_of(id).into_iter().next());
-    change
-        .warnings
-        .extend(error.map(|(_, cause)| format!("The query has failed: {cause}")));
+    let Decision {
+        warnings, effects, ..
+    } = &mut change.decision;
+    warnings.extend(error.map(|(_, cause)| format!("The query has failed: {cause}")));
 
-    for effect in &change.decision.effects {
-        change.warnings.extend(
+    for effect in effects {
+        warnings.extend(
             apply_deletion(acting, effect)
                 .await
                 .err()
@@ -158,7 +159,7 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
         return Err(Code::BadStatement.because(sentence));
     }
 
-    if let Some((topic, refusal)) = change.must_be_empty.take()
+    if let Some((topic, refusal)) = change.decision.must_be_empty.take()
         && server.clients.topic(&topic).await?.is_some()
     {
         let spans = spans_of(&server.clients.admin()?, &topic).await?;

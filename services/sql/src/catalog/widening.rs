@@ -4,7 +4,10 @@
 //! queries behind it. Numbers widen to decimals, so that no value is rounded. A query that cannot
 //! follow a number stops. One that cannot follow a first value reads it as text, and one that
 //! cannot take a new field keeps the fields that it has.
+//!
+//! A view compares and retracts rows by their bytes, so it is [built again](super::Rebuild) instead.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Catalog, Column, PersistentQuery, Purpose, Role, Source};
@@ -57,16 +60,22 @@ impl fmt::Display for Widening {
 
 impl Catalog {
     /// Returns the commands after which the query `id` can read the record of `widening`. The
-    /// queries that read its result come first, so that none meets a value too early.
+    /// queries that read its result come first, so that none meets a value too early. `incomplete`
+    /// has those of [`Self::sources_of_views`] that have lost records.
     ///
     /// Errors: one of these queries cannot follow a number, or an object has too many fields.
-    pub fn widen(&self, id: &str, widening: &Widening) -> Result<Vec<Command>> {
+    pub fn widen(
+        &self,
+        id: &str,
+        widening: &Widening,
+        incomplete: &BTreeSet<String>,
+    ) -> Result<Vec<Command>> {
         let Widening { topic, cause, .. } = widening;
-        let Some(query) = self.query(id) else {
+        let Some(query) = self.query(id).filter(|it| !self.is_being_replaced(it)) else {
             return Ok(Vec::new());
         };
         let wider = query.with_source(topic, |source| source.take(widening))?;
-        let mut next = Some(match query.follow(wider, *cause) {
+        let mut next = Some(match query.follow(wider, *cause, incomplete) {
             Some(Ok(wider)) => wider,
             Some(Err(reason)) if *cause == Cause::Number => {
                 return Err(query.refusal(topic, reason));
@@ -87,9 +96,12 @@ impl Catalog {
                 let old = catalog.queries[&new.id].sink.clone();
                 if new.sink != old {
                     let readers = catalog.readers_of(&old.name);
+                    let readers = readers.filter(|it| !self.is_being_replaced(it));
                     let change = |id: &String| (id.clone(), old.clone(), new.sink.clone());
                     pending.extend(readers.map(|reader| change(&reader.id)));
-                    if let Some(source) = catalog.sources.get_mut(&old.name) {
+                    if let Some(source) = catalog.sources.get_mut(&old.name)
+                        && !new.is_building()
+                    {
                         source.columns.clone_from(&new.sink.columns);
                     }
                 }
@@ -106,7 +118,7 @@ impl Catalog {
                 source.follow(&old, &new, *cause);
                 Ok(())
             })?;
-            next = match reader.follow(wider, *cause) {
+            next = match reader.follow(wider, *cause, incomplete) {
                 Some(Err(reason)) if *cause == Cause::Number => {
                     return Err(reader.refusal(topic, reason));
                 }
@@ -115,21 +127,48 @@ impl Catalog {
             };
         }
 
-        let commands = (self.next_number..)
-            .zip(changed.iter().rev())
-            .map(|(number, id)| {
-                let query = PersistentQuery {
-                    revision: number,
-                    ..catalog.queries[id].clone()
-                };
-                let statement = query.statement.clone();
-                let change = Change::Put {
+        let mut commands = Vec::new();
+        for id in changed.iter().rev() {
+            let mut query = catalog.queries[id].clone();
+            let statement = query.statement.clone();
+            let mut push = |change: &dyn Fn(u64) -> Change| {
+                let number = self.next_number + commands.len() as u64;
+                commands.push(Command::new(statement.clone(), number, change(number)));
+            };
+
+            let is_rebuilt = query.view.is_some() && query.is_widened;
+            if is_rebuilt && !query.is_building() {
+                query.rebuild = Some(self.rebuild_of(&query.sink.topic, Some(&query), &query));
+                push(&|_| Change::Terminate {
+                    ids: vec![id.clone()],
+                });
+            }
+            push(&|number| {
+                let mut query = query.clone();
+                query.revision = number;
+                if is_rebuilt {
+                    query.id = format!("CTAS_{}_{number}", query.sink.name.to_uppercase());
+                    query.is_widened = false;
+                }
+                Change::Put {
                     source: catalog.source(&query.sink.name).cloned(),
                     query: Some(query),
-                };
-                Command::new(statement, number, change)
+                }
             });
-        Ok(commands.collect())
+        }
+        Ok(commands)
+    }
+
+    /// Returns the topics that views read.
+    pub fn sources_of_views(&self) -> BTreeSet<String> {
+        let views = self.queries().filter(|query| query.view.is_some());
+        let sources = views.flat_map(|query| &query.sources);
+        sources.map(|source| source.topic.clone()).collect()
+    }
+
+    fn is_being_replaced(&self, query: &PersistentQuery) -> bool {
+        let builder = self.builder_of(&query.sink.name);
+        builder.is_some_and(|builder| builder.id != query.id)
     }
 }
 
@@ -147,17 +186,51 @@ impl PersistentQuery {
 
     /// Gives `wider`, which is this query with other source columns, the result that goes with
     /// them. Returns `None` if nothing differs, and else the reason if the state cannot go on.
-    fn follow(&self, mut wider: Self, cause: Cause) -> Option<Result<Self>> {
+    fn follow(
+        &self,
+        mut wider: Self,
+        cause: Cause,
+        incomplete: &BTreeSet<String>,
+    ) -> Option<Result<Self>> {
         if wider.sources == self.sources {
             return None;
         }
-        let outcome = wider.plan().and_then(|plan| {
-            let before = self.plan()?;
-            check_state(&before, &plan, cause)?;
-            wider.follow_result(&before, &plan, cause)
-        });
+        let outcome = match self.view {
+            Some(_) => wider.follow_as_view(incomplete),
+            None => wider.plan().and_then(|plan| {
+                let before = self.plan()?;
+                check_state(&before, &plan, cause)?;
+                wider.follow_result(&before, &plan, cause)
+            }),
+        };
         wider.is_widened = true;
         Some(outcome.map(|()| wider))
+    }
+
+    /// Plans this view for its wider sources, from which it will be built again.
+    fn follow_as_view(&mut self, incomplete: &BTreeSet<String>) -> Result<()> {
+        let mut topics = self.sources.iter().map(|source| &source.topic);
+        if let Some(topic) = topics.find(|topic| incomplete.contains(*topic)) {
+            return Err(Error::invalid(format!(
+                "it would have to be computed again, and {topic} no longer has its history."
+            )));
+        }
+        let Some(view) = &mut self.view else {
+            return Ok(());
+        };
+
+        let format = self.sink.value_format.format;
+        let plan = view.plan(&self.select, &self.sources, format)?;
+        let keys = plan.columns.iter().filter(|it| it.role == Role::Key);
+        if !keys.eq(self.sink.keys()) {
+            return Err(Error::invalid("its key would change."));
+        }
+        if plan.columns != self.sink.columns && format != Format::Json {
+            return Err(Error::invalid("its result has fixed columns."));
+        }
+        view.follow(&plan);
+        self.sink.columns = plan.columns;
+        self.sink.check()
     }
 
     /// Gives the result the columns of `plan`, as far as its format allows.

@@ -1,7 +1,7 @@
 //! [`Site`]: a simulated broker with short expiries, and servers that run a catalogue's queries.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ use ottla_protocol::{Request, Uuid};
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_sql::Value;
 use ottla_sql::catalog::PersistentQuery;
-use ottla_sql::command::{Contents, Effect, TopicFacts};
+use ottla_sql::command::{Effect, TopicFacts};
 use ottla_sql::run::Lookup;
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
 use ottla_streams::{Event, StreamsConfig};
 
-use crate::session::{Session, query};
+use crate::session::{Session, parsed};
 use crate::table_faults::bounded;
 use crate::table_faults::process::Process;
 
@@ -70,6 +70,8 @@ struct Server {
     /// The process id and the stores of each query.
     disk: BTreeMap<String, (Uuid, Arc<InMemory>)>,
     instances: BTreeMap<String, (ProcessId, Rc<RefCell<StreamThread>>)>,
+    /// The query of each instance, as it was at its start.
+    started: BTreeMap<String, PersistentQuery>,
 }
 
 type Feeder = (ProcessId, Rc<RefCell<Producer>>);
@@ -237,16 +239,28 @@ impl Site {
             id = decision.query_id.unwrap_or_default();
         }
 
+        self.follow_catalog();
+        id
+    }
+
+    /// Has the building query `id` take over its table, whether it has caught up or not.
+    pub fn switch(&mut self, id: &str) {
+        self.note(format_args!("{id} takes over"));
+        let command = self.session.catalog.switch(id).unwrap();
+        self.session.catalog.replay(&command).unwrap();
+        self.follow_catalog();
+    }
+
+    fn follow_catalog(&self) {
         for (id, (_, thread)) in self.servers.iter().flat_map(|server| &server.instances) {
             let catalog = &self.session.catalog;
-            thread
-                .borrow_mut()
-                .set_upstream(&catalog.upstream_of(catalog.query(id).unwrap(), SERVICE_ID));
-            thread
-                .borrow_mut()
-                .bypass_caches(catalog.needs_every_change(catalog.query(id).unwrap()));
+            let Some(query) = catalog.query(id) else {
+                continue;
+            };
+            let mut thread = thread.borrow_mut();
+            thread.set_upstream(&catalog.upstream_of(query, SERVICE_ID));
+            thread.bypass_caches(catalog.needs_every_change(query));
         }
-        id
     }
 
     /// Declares streams of the columns `k` and `n` and of the time `t`, on topics of their names.
@@ -327,6 +341,7 @@ impl Site {
             is_up,
             disk,
             instances,
+            ..
         } = &mut self.servers[server];
         *is_up = false;
         std::mem::take(instances)
@@ -348,7 +363,10 @@ impl Site {
     /// Lets time pass, in which the servers follow the catalogue.
     pub fn pass(&mut self, ms: i64) {
         for _ in 0..ms / STEP_MS {
-            for query in Vec::from_iter(self.session.catalog.queries().cloned()) {
+            let started = self.servers.iter().flat_map(|it| it.started.values());
+            let all = started.chain(self.session.catalog.queries());
+            let all = BTreeMap::from_iter(all.map(|query| (query.id.clone(), query.clone())));
+            for query in all.into_values() {
                 (0..self.servers.len()).for_each(|server| self.watch_over(server, &query));
             }
             self.world
@@ -358,7 +376,9 @@ impl Site {
     }
 
     fn watch_over(&mut self, server: usize, query: &PersistentQuery) {
-        let is_wanted = self.servers[server].is_up && !query.is_paused;
+        let is_wanted = self.servers[server].is_up
+            && !query.is_paused
+            && self.session.catalog.query(&query.id).is_some();
         let Some((process, thread)) = self.servers[server].instances.get(&query.id).cloned() else {
             if is_wanted {
                 self.start_query(server, query);
@@ -379,15 +399,19 @@ impl Site {
                 .extend(outcome.err().map(|error| format!("{}: {error}", query.id)));
             self.servers[server].instances.remove(&query.id);
             self.world.reap(process);
-        } else if !is_wanted {
+        } else if !is_wanted || self.servers[server].started[&query.id].revision != query.revision {
             thread.close();
         }
     }
 
     fn start_query(&mut self, server: usize, query: &PersistentQuery) {
         let Server {
-            disk, instances, ..
+            disk,
+            instances,
+            started,
+            ..
         } = &mut self.servers[server];
+        started.insert(query.id.clone(), query.clone());
         let (id, stores) = disk
             .entry(query.id.clone())
             .or_insert_with(|| (self.rng.uuid(), Arc::default()))
@@ -439,14 +463,13 @@ impl Site {
     /// Runs a bounded query over the topic of one stream or table.
     pub fn rows(&mut self, select: &str) -> Vec<Vec<i64>> {
         let source = |name: &str| self.session.catalog.source(name).unwrap().clone();
-        let sources: Vec<_> = query(select)
+        let sources: Vec<_> = parsed(select)
             .relations()
+            .iter()
             .map(|it| source(&it.name.text))
             .collect();
-        let records: Vec<_> = sources
-            .iter()
-            .flat_map(|it| self.records(&it.topic))
-            .collect();
+        let topics = BTreeSet::from_iter(sources.iter().map(|it| &it.topic));
+        let records = Vec::from_iter(topics.into_iter().flat_map(|it| self.records(it)));
         numbers(bounded(select, &sources, &records))
     }
 

@@ -76,7 +76,7 @@ impl Change {
                 Step::Delete
             }
             Some((query, topics)) => Step::Pin(query.clone(), cx.scan(topics)?),
-            None => match &change.must_be_empty {
+            None => match &change.decision.must_be_empty {
                 Some((topic, refusal)) => {
                     Step::Check(cx.scan(vec![topic.clone()])?, refusal.clone())
                 }

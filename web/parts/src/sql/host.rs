@@ -11,7 +11,7 @@ use std::task::{self, Poll, Waker};
 use ottla_base::tree::IntoTree as _;
 use ottla_client::ConsumerRecord;
 use ottla_sql::catalog::{Catalog, PersistentQuery};
-use ottla_sql::command::{Contents, TopicFacts};
+use ottla_sql::command::TopicFacts;
 use ottla_sql::executor::{Executor, Host, Status, Topics};
 use ottla_sql::run::Environment;
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
@@ -99,6 +99,7 @@ impl Host for Snapshot<'_> {
             .filter(|(id, _)| *id == query.id);
         waits
             .map(|(_, wait)| Notice::of(wait.clone(), &self.cx.catalog, SERVICE_ID_DEFAULT))
+            .chain(query.is_building().then_some(Notice::Builds(None)))
             .collect()
     }
 

@@ -10,6 +10,7 @@ use ottla_base::tree::IntoTree as _;
 use ottla_client::{ConsumerRecord, LinkEffect, LinkEvent, SessionConfig, Target};
 use ottla_playground::parts::Process;
 use ottla_sql::catalog::{Catalog, PersistentQuery, Widening};
+use ottla_sql::command::Command;
 use ottla_sql::run::{Environment, Incident, Lookup, Materialization};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
 use ottla_state_topic::{Barrier, Record, StateTopic};
@@ -28,6 +29,9 @@ use crate::{earliest, locked};
 const BACKOFF_MS: i64 = 10_000;
 /// The interval between checks for backoffs that have ended.
 const LOOK_MS: i64 = 100;
+/// A building query takes over its table once it has had no lag for so long in all. One thread
+/// runs all its tasks, and a record on its way between two of them is in no lag until its commit.
+const CAUGHT_UP_MS: i64 = 2_000;
 
 /// The playground's SQL server, which keeps the catalogue's persistent queries running.
 #[derive(Clone, Debug)]
@@ -85,6 +89,9 @@ struct Run {
     next_number: i64,
     /// The wider columns that the query is stopping for.
     widening: Option<Widening>,
+    /// The time that a building query has spent without lag, and when that was last added to.
+    without_lag_ms: i64,
+    ticked_at: Instant,
 }
 
 /// A stream thread that runs a persistent query in the playground's SQL server.
@@ -345,6 +352,18 @@ impl Server {
         if thread.state() == State::Running {
             self.state.failures.remove(id);
         }
+
+        let before = std::mem::replace(&mut run.ticked_at, cx.now.monotonic);
+        if wanted.is_some_and(PersistentQuery::is_building)
+            && thread.state() == State::Running
+            && thread.metrics().values().all(|task| task.lag == 0)
+        {
+            run.without_lag_ms += cx.now.monotonic.0 - before.0;
+            if run.without_lag_ms >= CAUGHT_UP_MS {
+                self.append(id, "switch", self.catalog.switch(id).as_slice());
+            }
+        }
+
         let Some(outcome) = thread.outcome() else {
             return Ok(());
         };
@@ -362,10 +381,16 @@ impl Server {
     /// Begins to write the commands that widen the query `id`. Returns false if there are none. If
     /// they are not written, the query stops at the same record again.
     fn widen(&mut self, id: &str, widening: &Widening) -> Result<bool, String> {
-        let commands = self.catalog.widen(id, widening);
+        let commands = self.catalog.widen(id, widening, &BTreeSet::new());
         let commands = commands.map_err(|error| error.to_string())?;
+        self.append(id, "widen", &commands);
+        Ok(!commands.is_empty())
+    }
+
+    /// Begins to write `commands` about the query `id`, unless others are being written.
+    fn append(&mut self, id: &str, verb: &str, commands: &[Command]) {
         if !commands.is_empty() && !self.commands.is_appending() {
-            let key = format!("query/`{id}`/widen");
+            let key = format!("query/`{id}`/{verb}");
             let records =
                 (commands.iter()).map(|command| Record::new(key.clone(), command.to_bytes()));
             let version = self.commands.version();
@@ -373,7 +398,6 @@ impl Server {
             self.commands
                 .append(self.now.monotonic, version, records.collect());
         }
-        Ok(!commands.is_empty())
     }
 
     /// Builds the topology and the Streams thread of a persistent query.
@@ -413,6 +437,8 @@ impl Server {
             next_number: job.sequence.load(Ordering::Relaxed),
             sequence: job.sequence,
             widening: None,
+            without_lag_ms: 0,
+            ticked_at: self.now.monotonic,
         })
     }
 }

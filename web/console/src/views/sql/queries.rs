@@ -64,10 +64,12 @@ fn name(query: &Json) -> Html {
 
 /// Renders a SQL query's state, such as `RUNNING`, as a badge.
 fn state(query: &Json) -> Html {
+    let notices = items(&query["queryNotices"]);
     match query["state"].as_str().unwrap_or("RUNNING") {
-        "RUNNING" if !items(&query["queryNotices"]).is_empty() => {
-            badge(Tone::Plain, t("대기 중", "WAITING"))
+        "RUNNING" if notices.iter().any(|it| it["type"] == "BUILDING") => {
+            badge(Tone::Plain, t("다시 계산 중", "BUILDING"))
         }
+        "RUNNING" if !notices.is_empty() => badge(Tone::Plain, t("대기 중", "WAITING")),
         state @ "RUNNING" => badge(Tone::Good, state),
         state @ "ERROR" => badge(Tone::Bad, state),
         state => badge(Tone::Plain, state),
