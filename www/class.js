@@ -41,30 +41,36 @@ function readLine(line) {
   // A spreadsheet's export quotes a cell that has a comma.
   const cells = plain.replace(LINK, "\t").replace(/"((?:[^"]|"")*)"/g, (_, inner) => `\t${inner.replaceAll('""', '"')}\t`).split("\t");
   const name = cells.map((cell) => cell.replace(/^[\s,;:]+|[\s,;:]+$/g, "")).filter((cell) => cell).join(" ");
-  return { name, links, hasColumns: /\t|^,|,$/.test(line) };
+  return { name, links, beginsWithLink: plain.trimStart().search(LINK) === 0, hasColumns: /\t|^,|,$/.test(line) };
 }
 
 /**
- * Splits pasted text into names and links. A name stands in the line of its link. Only if no name does, the line above
- * a link is its name: else that line is of a student who has handed in nothing.
+ * Splits pasted text into names and links. Either a name stands in the line of its link, and a name alone is of a student
+ * who has handed in nothing. Or most links have a line of their own, and their names alternate with them.
  * @param {string} text
  * @returns {Row[]}
  */
 function readRows(text) {
-  const lines = text.split(/[\r\n]+/).filter((line) => line.trim()).map(readLine);
-  const areNamesAbove = !lines.some(({ name, links, hasColumns }) => hasColumns || (name && links.length > 0));
+  // A spreadsheet quotes a cell that has several lines.
+  const whole = text.replace(/(?<=^|[\t,])"https?:[^"]*"/gm, (cell) => cell.slice(1, -1).replace(/\s+/g, " "));
+  const lines = whole.split(/[\r\n]+/).filter((line) => line.trim()).map(readLine);
+  const linked = lines.filter(({ links }) => links.length > 0);
+  const alone = linked.filter(({ name }) => !name).length;
+  const areNamesApart = alone > 0 && alone * 2 >= linked.length && !lines.some(({ hasColumns }) => hasColumns);
+  const areNamesBelow = areNamesApart && !lines[0].name && lines.at(-1)?.links.length === 0;
+  if (areNamesBelow) lines.reverse();
   /** @type {Row[]} */
   const rows = [];
   for (const line of lines) {
-    const isBelowName = areNamesAbove && !line.name && rows.at(-1)?.outcome === "NoLink";
-    const name = isBelowName ? (rows.pop()?.name ?? "") : line.name;
+    const hasNameApart = areNamesApart && line.beginsWithLink && rows.at(-1)?.outcome === "NoLink";
+    const name = hasNameApart ? (rows.pop()?.name ?? "") : line.name;
     for (const link of line.links.length > 0 ? line.links : [""]) {
       const lesson = link.includes("~") ? "" : (/[?&;]lesson=(\d+)/.exec(link)?.[1] ?? "");
       const outcome = /#[\w-]/.test(link) ? "Waiting" : link ? "NoWork" : "NoLink";
       rows.push({ name, link, lesson, outcome, reached: 0, goals: 0, lines: 0 });
     }
   }
-  return rows;
+  return areNamesBelow ? rows.reverse() : rows;
 }
 
 /** @type {Worker | undefined} */

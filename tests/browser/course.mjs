@@ -83,10 +83,20 @@ try {
   ]);
   assert.equal(await page.locator("#results td").first().innerText(), "Kim, <b>A</b>");
 
-  await page.locator("#links").fill(["Absent", "Park", solved].join("\n"));
-  await page.locator("#check").click();
-  await page.locator("#progress").getByText("2 / 2").waitFor();
-  assert.deepEqual(await page.locator("#results td:is(:first-child, :last-child)").allInnerTexts(), ["Absent", "no link", "Park", "solved"]);
+  const pasted = {
+    "Absent,no link,Park,solved": ["Absent", "Park", solved],
+    "Kim,solved,Lee,not solved": [solved, "Kim", halfway, "Lee"],
+    "Han,solved,Yu,not solved": ["Han", solved, "Yu", `${halfway} here it is`],
+    "Cho,solved,Oh,solved,Bae,not solved": ["Cho", solved, "Oh", solved, `Bae ${halfway}`],
+    "Seo,not solved,Seo,solved": [`Seo\t"${halfway}`, `${solved}"`],
+  };
+  for (const [table, lines] of Object.entries(pasted)) {
+    await page.locator("#links").fill(lines.join("\n"));
+    await page.locator("#check").click();
+    const cells = "#results td:is(:first-child, :last-child)";
+    await page.waitForFunction(([cells, table]) => [...document.querySelectorAll(cells)].map((cell) => cell.textContent).join() === table, [cells, table]);
+    await page.locator("#csv").click({ trial: true });
+  }
   assert.deepEqual(complaints, []);
   console.log("ok  a course");
 } finally {
