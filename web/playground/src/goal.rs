@@ -350,9 +350,9 @@ impl Goal {
                 partitions.all(|partition| partition.led().is_some_and(is_past))
             }),
             Self::KeyCount { topic, .. } => sight.topic(topic).is_some_and(has_unread_records),
-            Self::By(text) => {
-                Cause::split(text).is_ok_and(|(goal, ..)| goal.is_out_of_reach(sight))
-            }
+            Self::By(text) => Cause::split(text).is_ok_and(|(goal, _, cause)| {
+                goal.is_out_of_reach(sight) || cause.has_passed(&goal, sight)
+            }),
             _ => false,
         }
     }

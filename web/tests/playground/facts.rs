@@ -49,6 +49,16 @@ fn a_goal_says_when_it_is_out_of_reach_and_undo_brings_it_back() {
 }
 
 #[test]
+fn a_record_is_out_of_reach_once_its_group_has_jumped_over_it() {
+    let mut session = solved_up_to(16, 2);
+    let is_stuck = |session: &Session| session.view().progress.unwrap().is_stuck;
+    assert!(!is_stuck(&session));
+    let consume = format!("kafka-console-consumer.sh {AT} --topic events --group late");
+    say(&mut session, &["^C", &consume, "+10", "^C"]);
+    assert!(is_stuck(&session));
+}
+
+#[test]
 fn the_caption_tells_of_the_newest_consumer() {
     let mut session = solved_up_to(1, 2);
     let consume = format!("kafka-console-consumer.sh {AT} --topic exam-topic --from-beginning");

@@ -76,6 +76,16 @@ impl Cause {
         ))
     }
 
+    /// Tells whether the group that has to read a record first has committed a later offset.
+    pub(crate) fn has_passed(&self, goal: &Goal, sight: &Sight<'_>) -> bool {
+        let (Self::Group(id), Goal::FirstRead { topic, offset }) = (self, goal) else {
+            return false;
+        };
+        let groups = sight.groups.iter().filter(|group| group.id == *id);
+        let mut commits = groups.flat_map(|group| &group.offsets);
+        commits.any(|commit| commit.topic == *topic && commit.committed > *offset)
+    }
+
     /// Tells whether a lesson's `goal` was reached in the required way: the goal holds, and this
     /// cause, such as a crash, has occurred. `name` is the goal's topic or group, and `sight` is
     /// the cluster's current state.
