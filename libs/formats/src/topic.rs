@@ -8,6 +8,7 @@
 mod envelope;
 pub(crate) mod meaning;
 pub(crate) mod names;
+mod table_columns;
 #[cfg(all(test, feature = "formats"))]
 mod tests;
 mod text;
@@ -16,10 +17,13 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-pub(crate) use self::envelope::fuzz;
 pub use self::envelope::{Envelopes, is_envelope_row};
 pub use self::meaning::{Exact, Meaning, instant, is_unsigned, needs_schema, without_meanings};
 pub use self::names::{Names, aliases};
+pub use self::table_columns::{
+    COLUMNS_HEADER, ColumnType, KeyFormat, KeyWindow, NULL_KEY, TableColumns, TableReader,
+    TableReaders,
+};
 pub use self::text::{integer, is_unavailable, plain_text, to_json, to_text};
 #[cfg(feature = "formats")]
 use crate::registry::{Deserializer, ErrorKind, Registry, Settings};
@@ -32,6 +36,14 @@ pub type Headers = [(Bytes, Option<Bytes>)];
 pub const TABLE_HEADER: &str = "__ottla.table.v1";
 /// The header that marks a change event as a `TRUNCATE`, with the same value.
 pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
+/// The parameter of a captured column's schema with `TABLE.COLUMN`, two numbers that a rename
+/// keeps.
+pub const COLUMN_ID: &str = "ottla.id.v1";
+/// The parameter of a captured column's schema that marks its text as a time of day.
+pub const IS_TIME: &str = "ottla.time.v1";
+/// The name of the key's schema where a captured table has no key, after the topic and a dot. Its
+/// field is a digest of the row.
+pub const ROW_DIGEST: &str = "RowDigest";
 /// The header with the id of the SQL query that has written a table's row.
 pub const QUERY_HEADER: &str = "__ottla.query.v1";
 
@@ -194,4 +206,27 @@ fn schema_id_header(headers: &Headers, is_key: bool) -> Option<&[u8]> {
         .rfind(|(name, _)| name == wire::header_name(is_key))?
         .1
         .as_deref()
+}
+
+/// Decodes the `_uXXXX` escapes in the name of a captured table's topic.
+pub fn unescape_name(mut text: &str) -> String {
+    let mut units = Vec::new();
+    while let Some(letter) = text.chars().next() {
+        let unit = text
+            .strip_prefix("_u")
+            .and_then(|rest| u16::from_str_radix(rest.get(..4)?, 16).ok());
+        units.push(unit.unwrap_or(letter as u16));
+        text = &text[if unit.is_some() {
+            "_uXXXX".len()
+        } else {
+            letter.len_utf8()
+        }..];
+    }
+    String::from_utf16_lossy(&units)
+}
+
+/// Runs the fuzz targets of the schemas that records carry with them.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    envelope::fuzz(bytes);
+    table_columns::fuzz(bytes);
 }

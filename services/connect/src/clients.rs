@@ -323,7 +323,8 @@ impl ClientSettings {
         let mut consumer = self
             .consumer(self.consumer_config(client_id)?, topics)?
             .with_protocol(protocol);
-        if !properties.flag("allow.auto.create.topics", true)? {
+        // A topic with the broker's defaults would let the rows of a later table expire.
+        if !properties.flag("allow.auto.create.topics", false)? {
             consumer.session().forbid_topic_creation();
         }
         consumer.announce_rebalances();

@@ -74,6 +74,26 @@ struct CreationGroup {
 }
 
 impl NewTopic {
+    /// Describes a topic with the broker's number of partitions and replicas.
+    pub(crate) fn with_defaults(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            partitions: -1,
+            replication_factor: Some(-1),
+            prefix: format!("{CREATION}default."),
+            ..Self::default()
+        }
+    }
+
+    /// Keeps the topic's records however old they are, unless its settings say when they go.
+    pub(crate) fn keep_records(&mut self) {
+        let is_chosen = |key: &String| key.starts_with("retention.") || key == "cleanup.policy";
+        if !self.configs.keys().any(is_chosen) {
+            self.configs
+                .insert("retention.ms".to_owned(), "-1".to_owned());
+        }
+    }
+
     /// Describes a connector's dead letter queue, if it has one.
     pub(crate) fn for_dead_letters(config: &Properties) -> Option<Self> {
         let value = |key: &str| Some(config.get(&format!("{DEAD_LETTERS}{key}"))?.trim());

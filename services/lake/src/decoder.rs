@@ -4,6 +4,7 @@ mod captured;
 mod changes;
 mod key_shape;
 mod keys;
+mod table_rows;
 mod truncates;
 
 use std::borrow::Cow;
@@ -20,6 +21,7 @@ pub(crate) use self::captured::{CaptureEvent, Kind, SourceColumns};
 use self::changes::Change;
 pub(crate) use self::key_shape::KeyShape;
 use self::keys::{Key, KeyDecoder};
+use self::table_rows::TableRows;
 pub(crate) use self::truncates::Truncate;
 use crate::columns::{Columns, Object, VALUE, size_in_columns};
 use crate::error::{Error, Result};
@@ -43,6 +45,7 @@ pub(crate) struct Decoder {
     reader: Reader,
     versions: Versions,
     keys: KeyDecoder,
+    table_rows: TableRows,
     pub(crate) key_shape: KeyShape,
 }
 
@@ -110,6 +113,7 @@ impl Decoder {
                 [settings.is_restricted, true].map(|is_restricted| reader(true, is_restricted)),
                 key_names,
             ),
+            table_rows: TableRows::default(),
             key_shape: KeyShape::default(),
         }
     }
@@ -154,12 +158,14 @@ impl Decoder {
         let mut envelopes = 0;
         let mut objects = 0;
         let mut framed = 0;
+        let mut table_rows = 0;
         let values = records
             .iter()
             .filter_map(|record| Some((record, truncates::value_of(record)?)));
 
         for (record, value) in values.take(SAMPLE_MAX) {
             count += 1;
+            table_rows += usize::from(self.has_logical_types() && self.edition(record).is_some());
             objects += usize::from(Object::new(value).is_ok());
             framed += usize::from(topic::schema_id(value, &record.headers, false).is_some());
             match self.reader.read(value, &record.headers) {
@@ -177,6 +183,7 @@ impl Decoder {
         }
 
         let fitting = [
+            (Mode::Sql, table_rows),
             (Mode::Registry, registered),
             (Mode::Connect, envelopes),
             (Mode::Json, objects),
@@ -202,6 +209,26 @@ impl Decoder {
         Ok(())
     }
 
+    /// Returns the edition of the record's columns, if a query has written it as a row of its
+    /// table.
+    pub(crate) fn edition(&mut self, record: &ConsumerRecord) -> Option<u64> {
+        self.table_rows.edition(record)
+    }
+
+    /// Forgets the columns so far, and returns those of `record`. Does nothing unless the table
+    /// takes its columns from SQL.
+    pub(crate) fn renew_columns(
+        &mut self,
+        record: &ConsumerRecord,
+    ) -> Result<Option<Schema>, RowError> {
+        if self.mode != Some(Mode::Sql) {
+            return Ok(None);
+        }
+        let row = self.table_rows.read(record, &self.reader)?;
+        self.versions = Versions::default();
+        Ok(row.and_then(|row| row.schema))
+    }
+
     /// Decodes a record's value and key into its row of `columns`. If the record is rejected, no
     /// column is changed.
     pub(crate) fn decode(
@@ -212,7 +239,8 @@ impl Decoder {
         let row = self.read(record)?;
         let has_schemas = matches!(self.mode, Some(Mode::Registry | Mode::Connect))
             || matches!(row, Some(Row::Decoded(_)));
-        let is_wanted = self.has_logical_types() && self.mode != Some(Mode::Raw);
+        let is_wanted =
+            self.has_logical_types() && !matches!(self.mode, Some(Mode::Raw | Mode::Sql));
         let key = record
             .key
             .as_deref()
@@ -244,7 +272,7 @@ impl Decoder {
         };
         Ok((
             key.id(None),
-            name.is_some_and(|name| name.ends_with(captured::ROW_DIGEST)),
+            name.is_some_and(|name| name.rsplit('.').next() == Some(topic::ROW_DIGEST)),
         ))
     }
 
@@ -266,19 +294,22 @@ impl Decoder {
             return Ok(Effect::Captured(event));
         }
 
-        let change = row.as_mut().map(changes::unwrap_event).transpose()?;
+        // A column of a table may be called `op` or `__deleted`.
+        let event = row.as_mut().filter(|_| self.mode != Some(Mode::Sql));
+        let change = event.map(changes::unwrap_event).transpose()?;
         let unchanged = match change {
             Some(Change::Truncate) => return Ok(Effect::TruncateAll),
             Some(Change::Delete) => None,
             Some(Change::Upsert { unchanged }) => Some(unchanged),
             None => record.value.as_ref().map(|_| Vec::new()),
         };
-        let key = record
-            .key
-            .as_deref()
-            .map(|key| self.keys.read(key, &record.headers))
-            .transpose()?;
+        let key = record.key.as_deref().map(|key| match self.mode {
+            // Its columns are in the row, and SQL tells keys apart by their bytes.
+            Some(Mode::Sql) => Ok(Key::Bytes(key)),
+            _ => self.keys.read(key, &record.headers),
+        });
         let key = key
+            .transpose()?
             .filter(|key| !key.is_null())
             .ok_or_else(missing_key_error)?;
         let mut update = Update {
@@ -321,7 +352,16 @@ impl Decoder {
     /// Decodes a record's value into a table row. Returns `None` if the value is null or is to be
     /// stored as raw bytes. If the table's format was detected rather than configured, values in
     /// other formats may be accepted too.
-    fn read<'a>(&self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, RowError> {
+    fn read<'a>(&mut self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, RowError> {
+        if self.mode == Some(Mode::Sql)
+            && record
+                .value
+                .as_ref()
+                .is_none_or(|it| it.len() <= VALUE_BYTES_MAX)
+        {
+            let row = self.table_rows.read(record, &self.reader)?;
+            return Ok(row.map(Row::Decoded));
+        }
         let (Some(value), Some(mode)) = (truncates::value_of(record), self.mode) else {
             return Ok(None);
         };
@@ -337,17 +377,8 @@ impl Decoder {
             }
             _ if value.len() > VALUE_BYTES_MAX => return Err(too_large_error()),
             Mode::Registry if is_framed || !is_json() => {
-                let missing = || {
-                    Error::Table(
-                        "the table's mode is registry, and the lake has no schema.registry.url"
-                            .into(),
-                    )
-                };
-                Some(
-                    self.reader
-                        .registered(value, &record.headers)
-                        .ok_or_else(|| RowError::Failed(missing()))?,
-                )
+                let decoded = self.reader.registered(value, &record.headers);
+                Some(decoded.ok_or_else(missing_registry_error)?)
             }
             _ if takes_any
                 || !is_framed && (self.has_logical_types() || self.settings.keeps_latest) =>
@@ -493,6 +524,12 @@ fn wrap_in_object(name: &str, json: &[u8]) -> Vec<u8> {
 /// Builds the error for a Kafka record that cannot be decoded into a table row.
 fn bad_record_error(reason: impl std::fmt::Display) -> RowError {
     RowError::Bad(reason.to_string())
+}
+
+fn missing_registry_error() -> RowError {
+    RowError::Failed(Error::Table(
+        "the table's mode is registry, and the lake has no schema.registry.url".into(),
+    ))
 }
 
 /// Builds the error for a record without a key, which a table with `keep=latest` cannot accept.

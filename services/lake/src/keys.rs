@@ -16,7 +16,7 @@ keys! {
     /// that begins with `_`.
     TOPICS = "topics", List("none");
     /// How the values of records become a table's columns. `add --mode` sets it for one table.
-    MODE = "mode", Choice("auto", "auto, raw, json, registry, connect or auto-connect");
+    MODE = "mode", Choice("auto", "auto, raw, json, registry, connect, sql or auto-connect");
     /// Whether a new table has a row for each record, or for each key. `add --keep` sets it for one
     /// table.
     KEEP = "keep", Choice("all", "all or latest");

@@ -87,6 +87,8 @@ pub(crate) enum Mode {
     Json,
     Registry,
     Connect,
+    /// The rows of a SQL table, whose header names the columns of their keys and values.
+    Sql,
 }
 
 impl Settings {
@@ -304,6 +306,11 @@ impl TableSettings {
 }
 
 impl Mode {
+    /// Tells whether a column of whole numbers may later get fractions.
+    pub(crate) fn widens(self) -> bool {
+        matches!(self, Self::Json | Self::Sql)
+    }
+
     /// Returns the configuration name of this way of turning record values into columns, such as
     /// `raw` or `json`.
     pub(crate) fn name(self) -> &'static str {
@@ -312,15 +319,22 @@ impl Mode {
             Self::Json => "json",
             Self::Registry => "registry",
             Self::Connect => "connect",
+            Self::Sql => "sql",
         }
     }
 
     /// Parses the name of a decoding mode, such as `raw` or `json`, which decides how record values
     /// become table columns.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        [Self::Raw, Self::Json, Self::Registry, Self::Connect]
-            .into_iter()
-            .find(|mode| mode.name() == name)
+        [
+            Self::Raw,
+            Self::Json,
+            Self::Registry,
+            Self::Connect,
+            Self::Sql,
+        ]
+        .into_iter()
+        .find(|mode| mode.name() == name)
     }
 }
 

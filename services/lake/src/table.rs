@@ -279,7 +279,11 @@ impl Table {
     pub(crate) async fn maintain(&mut self, latest: Option<&mut LatestRows>) -> Result {
         self.refresh().await?;
         let is_sweep_due = now_ms() >= self.upkeep.next_sweep;
+        let deadline_ms = self.retained_since_ms();
         if is_sweep_due
+            || latest
+                .as_ref()
+                .is_some_and(|it| it.has_overdue_rows(deadline_ms))
             || self.upkeep.files_since_merge >= merge::FILES_MIN
             || self.needs_expiry_rewrite(self.upkeep.oldest_us)
         {

@@ -5,6 +5,7 @@
 //! whose answer was lost is neither repeated nor missed.
 
 mod captured;
+mod editions;
 mod progress;
 mod retention;
 mod tables;

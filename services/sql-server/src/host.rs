@@ -163,6 +163,7 @@ impl Host for Context {
                 .map_or(1, |first| first.replicas.len() as i16),
             retention_ms: setting("retention.ms").and_then(|text| text.parse().ok()),
             message_bytes_max: setting("max.message.bytes").and_then(|text| text.parse().ok()),
+            is_deleting: setting("cleanup.policy").is_some_and(|it| it.contains("delete")),
             ..TopicFacts::default()
         }))
     }

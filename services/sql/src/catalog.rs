@@ -44,6 +44,8 @@ pub struct Catalog {
     /// The ended queries that have written a table to each topic, each with whether all its rows
     /// name it.
     former_tables: BTreeMap<String, BTreeMap<String, bool>>,
+    /// The table that the last ended query has written to each topic, and the edition of its rows.
+    former_editions: BTreeMap<String, (Source, Option<u64>)>,
     /// The number of the next command, which makes the id of its query unique.
     next_number: u64,
 }
@@ -118,6 +120,7 @@ impl Catalog {
                 {
                     self.former_sinks.remove(&source.topic);
                     self.former_tables.remove(&source.topic);
+                    self.former_editions.remove(&source.topic);
                 }
             }
             Change::PutType { name, definition } => {
@@ -160,6 +163,9 @@ impl Catalog {
                     writers.values_mut().for_each(|has_marks| *has_marks = true);
                 }
                 writers.insert(query.id.clone(), query.marks_all_rows);
+                let edition = (query.sink.clone(), query.edition);
+                self.former_editions
+                    .insert(query.sink.topic.clone(), edition);
             }
         }
         self.queries.retain(|_, query| !is_chosen(query));

@@ -106,6 +106,8 @@ pub struct TopicFacts {
     pub message_bytes_max: Option<i32>,
     /// What the topic holds. It is looked at only for a query that reads a table.
     pub contents: Contents,
+    /// Whether its `cleanup.policy` is known to have `delete`.
+    pub is_deleting: bool,
     /// Whether records have expired or were deleted from its start, other than by compaction.
     pub lacks_history: bool,
     /// The time of its oldest record, if it lacks history and has one.
@@ -157,8 +159,8 @@ pub struct Decision {
     registrations: Vec<Registration>,
 }
 
-/// A change that a SQL command makes outside the catalogue: creating a topic, or deleting a topic
-/// or a subject.
+/// A change that a SQL command makes outside the catalogue: creating or configuring a topic, or
+/// deleting a topic or a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Creates a topic, before the command is written.
@@ -175,6 +177,13 @@ pub enum Effect {
         /// for ever if its cluster lacks [`RETENTION_FROM_WRITE`].
         inherits_retention: bool,
         /// The topic's configuration, as keys and values.
+        configs: Vec<(String, String)>,
+    },
+    /// Changes the settings of an existing topic, before the command is written.
+    ConfigureTopic {
+        /// The name of the topic.
+        name: String,
+        /// The settings, as keys and values.
         configs: Vec<(String, String)>,
     },
     /// Deletes a topic, after the command is written.

@@ -162,7 +162,8 @@ pub fn function(name: &Name) -> Result<Json> {
 /// Describes columns as ksqlDB's JSON fields, marking keys and headers.
 pub fn fields(columns: &[Column]) -> Json {
     let field = |column: &Column| {
-        let mut field = json!({"name": column.name, "schema": schema(&column.ty)});
+        let mut field =
+            json!({"name": column.name, "schema": schema(&column.ty.with_precisions())});
         match &column.role {
             Role::Value => {}
             Role::Key => field["type"] = "KEY".into(),

@@ -1,5 +1,6 @@
 //! The formats of keys and values: which columns they can hold, and their readers and writers.
 
+mod changes;
 mod conversion;
 mod delimited;
 mod kafka;
@@ -18,16 +19,17 @@ mod writer;
 use ottla_formats::topic::Origin;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::changes::{Changes, begins_with_copy, table_of_changes};
 pub(crate) use self::delimited::fuzz_delimited;
 pub(crate) use self::objects::ObjectColumns;
 pub(crate) use self::observed::{Guess, TopicInference};
 pub(crate) use self::open::{Cause, ELEMENTS, Finding, OpenColumns, OpenTypes};
-pub(crate) use self::reader::{RawRecord, ReadError, RowTime, UNNAMED_ROWS_ADVICE};
+pub(crate) use self::reader::{RawRecord, ReadError, RowEffect, RowTime, UNNAMED_ROWS_ADVICE};
 pub use self::reader::{Reading, RowReader};
 pub use self::registered::Registry;
 pub(crate) use self::shape::{COLUMNS_MAX, FIELDS_MAX};
 pub(crate) use self::survey::Survey;
-pub(crate) use self::writer::{PayloadWriter, RowWriter};
+pub(crate) use self::writer::{PayloadWriter, RowWriter, table_columns};
 use crate::catalog::Source;
 use crate::syntax::quoted;
 use crate::{Error, Result, Type};
@@ -37,7 +39,7 @@ use crate::{Error, Result, Type};
 pub(crate) fn null_key(source: &Source) -> &'static [u8] {
     match source.key_format.format {
         Format::Json => b"null",
-        _ => b"\xffNULL",
+        _ => ottla_formats::topic::NULL_KEY,
     }
 }
 

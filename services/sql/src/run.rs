@@ -22,6 +22,7 @@ use ottla_client::{ConsumerRecord, ProducerRecord};
 
 pub(crate) use self::aggregation::retention_ms;
 pub use self::insert::Inserter;
+pub(crate) use self::publisher::without_table_headers;
 pub use self::push::Clock;
 pub(crate) use self::push::local_task;
 pub use self::push::{Change, PushQuery};

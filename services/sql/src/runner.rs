@@ -36,6 +36,7 @@ const IMPLIED_TOPIC: TopicFacts = TopicFacts {
     retention_ms: None,
     message_bytes_max: None,
     contents: Contents::Unknown,
+    is_deleting: false,
     lacks_history: false,
     begins_ms: None,
 };

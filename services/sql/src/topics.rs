@@ -1,5 +1,7 @@
 //! The topics that statements name, and those that they must leave alone.
 
+use ottla_formats::topic::unescape_name;
+
 use crate::syntax::Name;
 use crate::{Error, Result};
 
@@ -49,6 +51,46 @@ pub fn check_writable(topic: &str) -> Result<()> {
         )))
     } else {
         Ok(())
+    }
+}
+
+/// Finds the topic with the change events of the table that `name` stands for. `shop.orders` is
+/// `capture.shop.public.orders` of `ottla capture`, or else `shop.SCHEMA.orders` of Debezium. As in
+/// the lake, `shop.sales__orders` names another schema.
+pub(crate) fn of_changes<'a>(
+    name: &Name,
+    topics: impl Iterator<Item = &'a str>,
+) -> Result<Option<&'a str>> {
+    let Some((database, table)) = name.text.rsplit_once('.') else {
+        return Ok(None);
+    };
+    let is_same = |one: &str, other: &str| one.to_lowercase() == other.to_lowercase();
+    // The lowest rank wins.
+    let rank = |topic: &'a str| {
+        let mut parts = topic.rsplitn(3, '.');
+        let [own, schema] = [parts.next()?, parts.next()?].map(unescape_name);
+        let prefix = parts.next()?;
+        let captured = prefix
+            .strip_prefix("capture.")
+            .filter(|it| is_same(it, database));
+        let is_qualified = is_same(&format!("{schema}__{own}"), table);
+        let is_meant = (captured.is_some() || is_same(prefix, database))
+            && (is_qualified || is_same(&own, table));
+        let is_default = is_qualified || schema == "public";
+        is_meant.then(|| ((captured.is_none(), !is_default, own != table), topic))
+    };
+
+    let mut found = Vec::from_iter(topics.filter_map(rank));
+    found.sort_unstable();
+    match found[..] {
+        [(first, one), (second, other), ..] if first == second => {
+            let sentence = format!(
+                "{} may be the table of `{one}` or of `{other}`. Write its name as {database}.SCHEMA__TABLE, in backticks if its case matters.",
+                name.text
+            );
+            Err(Error::invalid(sentence).at(name.span))
+        }
+        _ => Ok(found.first().map(|(_, topic)| *topic)),
     }
 }
 

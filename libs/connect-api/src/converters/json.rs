@@ -4,9 +4,13 @@ use bytes::Bytes;
 use ottla_formats::DataError;
 use ottla_formats::cache::Cache;
 use ottla_formats::json::{Json, Mapping, Reader, Token, Writer};
+use ottla_formats::topic::TableReaders;
 
 use super::{common_keys, suggest_converter};
-use crate::{Config, ConfigKey, Converter, ConverterPlugin, Error, Result, Schema, SchemaAndValue};
+use crate::{
+    Config, ConfigKey, Converter, ConverterPlugin, Error, Result, Role, Schema, SchemaAndValue,
+    Value,
+};
 
 pub(super) const CLASS: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SCHEMAS_ENABLE: &str = "schemas.enable";
@@ -48,8 +52,8 @@ pub(super) fn plugin() -> ConverterPlugin {
     let definition = common_keys()
         .group("Schemas", schemas)
         .group("Serialization", serialization);
-    ConverterPlugin::new(CLASS, definition, |config, _, _| {
-        Ok(Box::new(JsonConverter::new(config)?))
+    ConverterPlugin::new(CLASS, definition, |config, role, _| {
+        Ok(Box::new(JsonConverter::new(config, role)?))
     })
 }
 
@@ -61,10 +65,12 @@ struct JsonConverter {
     content: Option<Schema>,
     texts: Cache<Schema, String>,
     schemas: Cache<Vec<u8>, Option<Schema>>,
+    role: Role,
+    tables: TableReaders,
 }
 
 impl JsonConverter {
-    fn new(config: &Config) -> Result<Self> {
+    fn new(config: &Config, role: Role) -> Result<Self> {
         let mapping = Mapping::default()
             .numeric_decimals(config.string("decimal.format") == "NUMERIC")
             .keep_digits(config.originals().contains_key(super::KEEP_DIGITS))
@@ -84,6 +90,8 @@ impl JsonConverter {
             content,
             texts: Cache::new(capacity),
             schemas: Cache::new(capacity),
+            role,
+            tables: TableReaders::default(),
         })
     }
 
@@ -166,6 +174,28 @@ impl Converter for JsonConverter {
                 suggest_converter(error, bytes, CLASS)
             }
         })
+    }
+
+    /// A row of a SQL table has its schema in a header instead of an envelope.
+    fn decode_with_headers(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        headers: &[(String, Option<Bytes>)],
+    ) -> Result<SchemaAndValue> {
+        let needs_schema = self.envelopes && self.content.is_none();
+        let table = needs_schema.then(|| self.tables.get(topic, headers));
+        let (schema, value) = match (table.flatten(), bytes) {
+            (Some(table), Some(bytes)) if self.role == Role::Key => {
+                (&table.key_schema, Value::Struct(table.key(bytes)?))
+            }
+            (Some(table), Some(bytes)) if let Some(schema) = &table.value_schema => {
+                (schema, self.mapping.decode(Some(schema), bytes)?)
+            }
+            _ => return self.decode(topic, bytes),
+        };
+        let schema = Some(schema.clone());
+        Ok(SchemaAndValue { schema, value })
     }
 }
 

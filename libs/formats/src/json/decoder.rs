@@ -438,10 +438,11 @@ fn convert_string(schema: &Schema, text: &str) -> Result<Value, DataError> {
     })
 }
 
-/// Parses a decimal at the schema's scale, and checks its precision.
+/// Parses a decimal at the schema's scale, and checks its precision. The precision 0 stands for
+/// PostgreSQL's `NUMERIC`, whose values keep their own scales.
 fn fitted_decimal(schema: &Schema, text: &str) -> Result<Value, DataError> {
     let number = decimal::parse(text)?;
-    let Some(scale) = schema.scale() else {
+    let Some(scale) = schema.scale().filter(|_| schema.precision() != Some(0)) else {
         return Ok(number.into());
     };
     let number = decimal::rescale(&number, scale.into())?;

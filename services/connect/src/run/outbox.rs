@@ -12,6 +12,7 @@ use ottla_client::producer::{BatchDelivery, BorrowedRecord};
 use ottla_client::{Producer, RecordId};
 use ottla_connect_api::host::{ProducedRecord, SourceBatch};
 use ottla_connect_api::{Boundary, Properties, Result, SourceOffset, Written};
+use ottla_formats::topic::TABLE_HEADER;
 use ottla_protocol::Str;
 
 use super::RunContext;
@@ -19,7 +20,7 @@ use super::broadcast::{Broadcaster, is_broadcast};
 use crate::clients::{ClientRole, setting_error};
 use crate::io::Client;
 use crate::stores::offsets::partition_key;
-use crate::topics::{CreationGroups, TopicCreation};
+use crate::topics::{CreationGroups, NewTopic, TopicCreation};
 
 /// The size at which a task clears its cache of existing topics.
 const KNOWN_TOPICS_MAX: usize = 10_000;
@@ -62,7 +63,8 @@ pub(super) struct UnsavedOffsets(BTreeMap<String, SourceOffset>);
 #[derive(Clone)]
 struct TopicCreator {
     admin: Client<AdminLoop>,
-    groups: CreationGroups,
+    /// `None` leaves all topics to the broker, but for those of captured tables.
+    groups: Option<CreationGroups>,
     known: BTreeSet<Arc<str>>,
     creation: Option<TopicCreation>,
 }
@@ -88,17 +90,12 @@ impl Outbox {
         if scope.settings.creates_topics
             && let Some(groups) = CreationGroups::from_config(config)?
         {
-            let client_id = format!("connector-adminclient-{}", scope.job);
-            let admin = scope
-                .settings
-                .client_settings(ClientRole::Admin, config)
-                .admin(scope.io, scope.id, &client_id);
-            creator = Some(TopicCreator {
-                admin: admin.map_err(setting_error)?,
-                groups,
-                known: BTreeSet::new(),
-                creation: None,
-            });
+            creator = Some(TopicCreator::new(
+                scope,
+                ClientRole::Admin,
+                config,
+                Some(groups),
+            )?);
         }
 
         Ok(Self {
@@ -182,6 +179,18 @@ impl Outbox {
         let Some(batch) = self.waiting.front() else {
             return Ok(None);
         };
+        if self.creator.is_none()
+            && scope.settings.creates_topics
+            && batch.records.iter().any(is_of_table)
+        {
+            // The producer would have had the broker create the topic, so its login will do.
+            self.creator = Some(TopicCreator::new(
+                scope,
+                ClientRole::Producer,
+                &self.config,
+                None,
+            )?);
+        }
         let exist = self
             .creator
             .as_mut()
@@ -324,13 +333,38 @@ impl UnsavedOffsets {
 }
 
 impl TopicCreator {
+    fn new(
+        scope: &mut RunContext<'_>,
+        role: ClientRole,
+        config: &Properties,
+        groups: Option<CreationGroups>,
+    ) -> Result<Self> {
+        let client_id = format!("connector-adminclient-{}", scope.job);
+        let settings = scope.settings.client_settings(role, config);
+        let admin = settings.admin(scope.io, scope.id, &client_id);
+        Ok(Self {
+            admin: admin.map_err(setting_error)?,
+            groups,
+            known: BTreeSet::new(),
+            creation: None,
+        })
+    }
+
     /// Advances the creation of the records' topics, and returns whether all of them exist.
     fn create(&mut self, scope: &mut RunContext<'_>, records: &[ProducedRecord]) -> Result<bool> {
-        for topic in records.chunk_by(has_same_topic).map(|run| &run[0].topic) {
-            if !self.known.contains(topic) {
-                let creation = self
-                    .creation
-                    .get_or_insert_with(|| TopicCreation::new(self.groups.topic(topic)));
+        for record in records.chunk_by(has_same_topic).map(|run| &run[0]) {
+            let topic = &record.topic;
+            if !self.known.contains(topic) && (self.groups.is_some() || is_of_table(record)) {
+                let creation = self.creation.get_or_insert_with(|| {
+                    let mut new = match &self.groups {
+                        Some(groups) => groups.topic(topic),
+                        None => NewTopic::with_defaults(topic),
+                    };
+                    if is_of_table(record) {
+                        new.keep_records();
+                    }
+                    TopicCreation::new(new)
+                });
                 if !creation.poll(scope.io, &mut self.admin)? {
                     return Ok(false);
                 }
@@ -344,6 +378,14 @@ impl TopicCreator {
         }
         Ok(true)
     }
+}
+
+/// Tells whether the record is a change of a captured table, in that table's own topic.
+fn is_of_table(record: &ProducedRecord) -> bool {
+    let mut headers = record.headers.iter();
+    headers.any(|(key, table)| {
+        key == TABLE_HEADER && table.as_deref() == Some(record.topic.as_bytes())
+    })
 }
 
 fn has_same_topic(one: &ProducedRecord, other: &ProducedRecord) -> bool {

@@ -8,8 +8,6 @@ use ottla_formats::topic::Decoded;
 use ottla_formats::{Schema, Value};
 
 const FIELD: &str = "ottla_v1";
-/// Ends the name of the key's schema where a table has no key, and equal rows have equal keys.
-pub(super) const ROW_DIGEST: &str = ".RowDigest";
 
 /// The names of a source table's columns, by the numbers that they keep through a rename.
 pub(crate) type SourceColumns = BTreeMap<i64, String>;

@@ -106,7 +106,7 @@ impl Table {
         }
 
         let table = self.metadata();
-        let oldest_ms = now_ms().saturating_sub(self.retention_ms());
+        let oldest_ms = self.retained_since_ms();
         let named = self.referenced_files().await?;
         let is_dead = |name: &str, written_ms| {
             let undecided = if name.ends_with(METADATA) {
@@ -163,6 +163,11 @@ impl Table {
             }
         }
         Ok(named)
+    }
+
+    /// Returns the time before which deleted rows and unreferenced files are due to go.
+    pub(super) fn retained_since_ms(&self) -> i64 {
+        now_ms().saturating_sub(self.retention_ms())
     }
 
     /// Returns how long replaced snapshots and unreferenced files are kept, in milliseconds.

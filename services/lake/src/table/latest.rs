@@ -20,6 +20,7 @@ use arrow_select::filter::filter_record_batch;
 use futures_util::TryStreamExt as _;
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{DataContentType, DataFile, SchemaRef, Struct, TableMetadata};
+use ottla_process::now_ms;
 use parquet::arrow::arrow_reader::RowSelection;
 
 pub(super) use self::deleted_keys::KeyFile;
@@ -81,6 +82,8 @@ struct File {
     url: String,
     is_live: BooleanBufferBuilder,
     deleted: usize,
+    /// The time of the first deletion, if there is one.
+    deleted_since_ms: Option<i64>,
     /// The next commit writes its deletes anew.
     has_changed: bool,
     /// The URL of the lake's one file of deletes for it.
@@ -218,6 +221,7 @@ impl LatestRows {
             url: url.to_owned(),
             is_live: BooleanBufferBuilder::new(rows),
             deleted: 0,
+            deleted_since_ms: None,
             has_changed: false,
             deletes: None,
             bytes: 0,
@@ -280,13 +284,16 @@ impl LatestRows {
         Ok(())
     }
 
-    /// Returns whether at least half of the data file's rows are deleted; false for an unknown
-    /// file.
-    pub(super) fn is_mostly_deleted(&self, url: &str) -> bool {
-        self.numbers
-            .get(url)
-            .map(|number| &self.files[number])
-            .is_some_and(|file| file.deleted * 2 >= file.is_live.len())
+    /// Tells whether the data file at `url` should be written again without its deleted rows: if
+    /// they are half of its rows, or if one was deleted before `deadline_ms`.
+    pub(super) fn needs_rewrite(&self, url: &str, deadline_ms: i64) -> bool {
+        let file = self.numbers.get(url).map(|number| &self.files[number]);
+        file.is_some_and(|it| it.deleted * 2 >= it.is_live.len() || it.is_overdue(deadline_ms))
+    }
+
+    /// Tells whether a data file still has a row that was deleted before `deadline_ms`.
+    pub(super) fn has_overdue_rows(&self, deadline_ms: i64) -> bool {
+        self.files.values().any(|file| file.is_overdue(deadline_ms))
     }
 
     /// Selects the rows of the data file at `url` that are not deleted; `None` for an unknown file.
@@ -433,6 +440,10 @@ impl LatestRows {
 }
 
 impl File {
+    fn is_overdue(&self, deadline_ms: i64) -> bool {
+        self.deleted_since_ms.is_some_and(|ms| ms < deadline_ms)
+    }
+
     /// Returns the Parquet row selection that skips this data file's deleted rows.
     fn live_rows(&self) -> RowSelection {
         RowSelection::from_filters(&[self.is_live.finish_cloned().into()])
@@ -443,6 +454,7 @@ impl File {
         if position < self.is_live.len() && self.is_live.get_bit(position) {
             self.is_live.set_bit(position, false);
             self.deleted += 1;
+            self.deleted_since_ms.get_or_insert_with(now_ms);
             self.has_changed = true;
         }
     }

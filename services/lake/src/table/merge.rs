@@ -175,7 +175,8 @@ impl Table {
                 oldest_us = oldest_us.min(first_us);
 
                 let is_due = self.needs_expiry_rewrite(first_us)
-                    || latest.is_some_and(|latest| latest.is_mostly_deleted(&url));
+                    || latest
+                        .is_some_and(|latest| latest.needs_rewrite(&url, self.retained_since_ms()));
                 let is_small = bytes < SMALL_BYTES
                     && manifest.partition_spec_id == self.metadata().default_partition_spec_id()
                     && FileName::parse(&url, self.metadata()).is_some();

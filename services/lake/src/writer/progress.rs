@@ -20,6 +20,8 @@ const CAPTURED_VERSION: &str = "3";
 const TOPIC: &str = "ottla.topic";
 const TOPIC_ID: &str = "ottla.topic.id";
 const FORMER_TOPIC_ID: &str = "ottla.former.topic.id";
+const IS_OF_FORMER_TOPIC: &str = "ottla.rows.of.former.topic";
+const EDITION: &str = "ottla.sql.edition";
 const OFFSETS: &str = "ottla.offsets";
 const LOST: &str = "ottla.lost.offsets";
 const MODE: &str = "ottla.mode";
@@ -43,6 +45,10 @@ pub(crate) struct Progress {
     pub(crate) topic_id: String,
     /// The id of the deleted topic of the same name.
     pub(super) former_topic_id: String,
+    /// Whether no record of the present topic has been read, after one of the deleted topic.
+    pub(super) is_of_former_topic: bool,
+    /// The highest edition of a SQL table's columns that has been read from the present topic.
+    pub(super) edition: Option<u64>,
     /// The next offset to read, by partition.
     pub(crate) offsets: Vec<i64>,
     /// The number of records that retention deleted before they were read.
@@ -92,6 +98,8 @@ impl Progress {
         Ok(Self {
             topic_id: text(TOPIC_ID).to_owned(),
             former_topic_id: text(FORMER_TOPIC_ID).to_owned(),
+            edition: text(EDITION).parse().ok(),
+            is_of_former_topic: text(IS_OF_FORMER_TOPIC) == "true",
             offsets: offsets
                 .collect::<Option<_>>()
                 .ok_or_else(|| malformed_property_error(OFFSETS))?,
@@ -145,6 +153,18 @@ impl Progress {
             (INCOMPLETE_ROWS, &self.incomplete_rows.to_string()),
             (TOPIC_ID, &self.topic_id),
             (FORMER_TOPIC_ID, &self.former_topic_id),
+            (
+                IS_OF_FORMER_TOPIC,
+                match &*self.former_topic_id {
+                    "" => "",
+                    _ if self.is_of_former_topic => "true",
+                    _ => "false",
+                },
+            ),
+            (
+                EDITION,
+                &self.edition.map(|it| it.to_string()).unwrap_or_default(),
+            ),
             (OFFSETS, &offsets.join(",")),
             (LOST, &self.lost.to_string()),
             (MODE, self.mode.map_or("", Mode::name)),
@@ -162,6 +182,7 @@ impl Progress {
     pub(super) fn resume(&mut self, topic_id: &str, starts: &[i64]) -> u64 {
         if self.topic_id != topic_id {
             self.former_topic_id = std::mem::replace(&mut self.topic_id, topic_id.to_owned());
+            self.is_of_former_topic = !self.former_topic_id.is_empty();
             self.offsets = starts.to_vec();
         }
 

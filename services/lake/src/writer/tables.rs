@@ -50,7 +50,7 @@ pub(crate) struct TopicTables {
     /// How far the table had come before a rollback. The errors have not gone back.
     furthest: Progress,
     rejected: RejectedOffsets,
-    last_bad_record: Option<LastError>,
+    pub(super) last_bad_record: Option<LastError>,
     /// A new copy of a captured table is arriving.
     pub(super) is_replacing: bool,
     /// Empty unless the table is captured.
@@ -106,7 +106,7 @@ impl TopicTables {
         let mut committed = Progress::read(records.state_properties(), topic)?;
         committed.keeps_latest |= committed.topic_id.is_empty() && settings.keeps_latest;
         settings.keeps_latest = committed.keeps_latest;
-        if committed.mode == Some(Mode::Json) && !committed.is_captured {
+        if committed.mode.is_some_and(Mode::widens) && !committed.is_captured {
             records.undo_widening().await?;
         }
 
@@ -347,6 +347,10 @@ impl TopicTables {
 
     /// Decodes a record, and adds its row or change to the pending batch.
     fn add(&mut self, record: &ConsumerRecord) -> Result<(), RowError> {
+        if !self.follow_edition(record)? {
+            return Ok(());
+        }
+
         let PendingTable {
             columns, latest, ..
         } = &mut self.records;
@@ -417,7 +421,7 @@ impl TopicTables {
     }
 
     /// Notes that the table is as empty as its source, whatever it has missed before.
-    fn forget_doubts(&mut self) {
+    pub(super) fn forget_doubts(&mut self) {
         self.progress.doubt = None;
         self.decoder.key_shape = KeyShape::default();
     }
@@ -560,7 +564,8 @@ impl TopicTables {
         self.committed.clone_from(&self.progress);
         self.rejected.forget_before(&self.committed.offsets);
 
-        let is_inferred = self.progress.mode == Some(Mode::Json) && !self.progress.is_captured;
+        let is_inferred =
+            self.progress.mode.is_some_and(Mode::widens) && !self.progress.is_captured;
         if is_inferred && Box::pin(table.widen(&self.declared, seen_id, latest.as_mut())).await? {
             columns.follow(table.metadata())?;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_http::Operation;
-use ottla_kafka::admin::NewTopic;
+use ottla_kafka::admin::{ConfigChange, ConfigResource, NewTopic};
 use ottla_kafka::{CommittedOffset, ErrorCode};
 use ottla_sql::command::{Decision, Effect, RETENTION_FROM_WRITE};
 use ottla_sql::executor::{Change, Executor, Found, Host as _, Parsed, Session};
@@ -186,6 +186,14 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
                 .partitions(*partitions)
                 .replication_factor(replicas.unwrap_or(-1));
             create_topic(context, name, topic, configs, *inherits_retention).await?;
+        } else if let Effect::ConfigureTopic { name, configs } = effect {
+            let changes = configs.iter();
+            let changes =
+                Vec::from_iter(changes.map(|(key, value)| (&**key, ConfigChange::Set(value))));
+            let admin = context.clients.admin()?;
+            admin
+                .alter_configs(ConfigResource::Topic(name), &changes)
+                .await?;
         }
     }
 
@@ -251,7 +259,7 @@ async fn create_topic(
 /// and otherwise does nothing. It succeeds if the topic or subject is already gone.
 async fn apply_deletion(context: &Context, effect: &Effect) -> Result {
     match effect {
-        Effect::CreateTopic { .. } => Ok(()),
+        Effect::CreateTopic { .. } | Effect::ConfigureTopic { .. } => Ok(()),
         Effect::DeleteSubject(subject) => {
             crate::registry::delete_subject(context.registry.as_deref(), subject)
         }

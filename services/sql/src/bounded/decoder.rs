@@ -142,6 +142,7 @@ impl Decoder {
 /// still remove its key's earlier row.
 fn can_filter_early(source: &Source, column: usize, meaning: RecordSemantics) -> bool {
     match source.columns.get(column).map(|column| &column.role) {
+        _ if source.changes.is_some() => false,
         Some(Role::Key) => true,
         _ if meaning == RecordSemantics::Update => false,
         Some(Role::Value) => false,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::Type;
 use crate::catalog::{PSEUDO_COLUMNS, Role, Source};
 use crate::format::Registry;
 use crate::syntax::{Query, SourceKind};
+use crate::{Label, Type};
 
 /// One relation that a bounded query reads: a topic, a stream, a table, or rows that the caller
 /// supplies.
@@ -113,7 +113,17 @@ impl Input {
                 .into_iter()
                 .chain(source.fields().split_off(source.columns.len()))
                 .collect(),
-            Origin::Records(source, ..) => source.fields(),
+            Origin::Records(source, ..) => {
+                let mut fields = source.fields();
+                let of_database = source.changes.iter().flat_map(|changes| &changes.columns);
+                for ((_, ty), column) in fields.iter_mut().zip(of_database) {
+                    // `AT TIME ZONE` means the opposite for a time without a zone.
+                    if column.is_zoned {
+                        *ty = Label::Zoned.ty();
+                    }
+                }
+                fields
+            }
             Origin::Rows(columns) => columns.clone(),
         }
     }

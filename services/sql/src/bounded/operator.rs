@@ -154,7 +154,7 @@ impl Operator for Read {
     fn next(&mut self, row: &mut Vec<Value>, run: &mut ExecutionContext<'_>) -> NextResult {
         let reader = &mut run.readers[self.0];
         let next = match reader.row.take() {
-            None if reader.has_ended => reader.release(),
+            None if reader.has_ended => reader.release(run.context),
             None => return Err(StopReason::Wants(self.0)),
             next => next,
         };

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_formats::topic::is_unavailable;
 
 use super::Report;
 use super::decoder::Decoder;
@@ -15,7 +16,9 @@ use super::partial_groups::PartialGroups;
 use super::worker::Newest;
 use crate::catalog::Source;
 use crate::expression::{Context, Expression};
-use crate::format::{ObjectColumns, RawRecord, Reading, TopicInference, UNNAMED_ROWS_ADVICE};
+use crate::format::{
+    ObjectColumns, RawRecord, Reading, RowEffect, TopicInference, UNNAMED_ROWS_ADVICE,
+};
 use crate::syntax::Expr;
 use crate::{Error, Result, Value};
 
@@ -44,6 +47,13 @@ pub(super) struct Reader {
     /// For a table, the latest row of each key so far.
     latest: IndexMap<Vec<Value>, LatestRow>,
     released: usize,
+    /// Whether a row may need values of its key's earlier one, so that the filters have to wait
+    /// for the end of the scan.
+    pub(super) has_placeholders: bool,
+    /// See [`RowEffect::Copy`].
+    sequence: String,
+    /// This input's share of the report's `unfit`, since its table was last emptied.
+    unfit: u64,
     /// The inference state, extended by records that the inferred columns may be too narrow for.
     pub(crate) observed: Option<Arc<TopicInference>>,
     /// Whether a later value of another kind may turn its column into text. True if the query
@@ -58,6 +68,8 @@ struct LatestRow {
     origin: RowOrigin,
     timestamp_ms: i64,
     row: Vec<Value>,
+    /// The number of such rows, in a table without a key.
+    copies: u64,
 }
 
 /// The partition of a row's record, and a hash of the name of its captured table.
@@ -102,7 +114,9 @@ impl Reader {
             .count();
 
         let filters = filters.into_iter().map(|(_, filter)| filter).collect();
+        let changes = input.as_source().and_then(|it| it.changes.as_ref());
         Ok(Reader {
+            has_placeholders: changes.is_some_and(|changes| changes.has_placeholders),
             decoder,
             filters,
             plain_filters,
@@ -169,6 +183,12 @@ impl Reader {
 
         let mut row = Vec::new();
         let reading = match decoder.read(record, &mut row) {
+            Ok(reading) if reading.effect == RowEffect::Nothing => return Ok(()),
+            Ok(reading) if reading.effect == RowEffect::Truncate => {
+                let place = place();
+                report.unfit -= std::mem::take(&mut self.unfit);
+                return self.truncate(RowOrigin::of(record), true, &place);
+            }
             Ok(_) if decoder.meaning == RecordSemantics::Update && record.key.is_none() => {
                 Err("the key: it is null".to_owned())
             }
@@ -203,6 +223,8 @@ impl Reader {
             place,
         );
 
+        self.unfit += reading.unfit;
+
         let row = Some(row)
             .filter(|row| decoder.has_row(&reading) && self.passes_filters(row, 0, context));
         if decoder.meaning == RecordSemantics::Update {
@@ -220,9 +242,8 @@ impl Reader {
         first: usize,
         context: &mut Context,
     ) -> bool {
-        self.filters[first..]
-            .iter()
-            .all(|filter| filter.holds(row, context))
+        let mut filters = self.filters[first..].iter();
+        self.has_placeholders || filters.all(|filter| filter.holds(row, context))
     }
 
     /// Stores `row` as the table's latest row for a key. `reading` holds the record's key and
@@ -232,12 +253,14 @@ impl Reader {
         &mut self,
         reading: Reading,
         origin: RowOrigin,
-        row: Option<Vec<Value>>,
+        mut row: Option<Vec<Value>>,
     ) -> Result<()> {
         let Reading {
             mut key,
             window,
             timestamp_ms,
+            effect,
+            is_tombstone,
             ..
         } = reading;
         key.extend(
@@ -246,15 +269,39 @@ impl Reader {
                 .flat_map(|(start, end)| [start.into(), end.into()]),
         );
 
+        if let RowEffect::Copy { sequence } = effect {
+            if !sequence.is_empty() && sequence <= self.sequence {
+                return Ok(());
+            }
+            self.sequence = sequence;
+            match self.latest.get_mut(&key) {
+                Some(old) if !is_tombstone || old.copies > 1 => {
+                    old.copies = if is_tombstone {
+                        old.copies - 1
+                    } else {
+                        old.copies + 1
+                    };
+                    return Ok(());
+                }
+                _ => {}
+            }
+        }
+
         match self.latest.get(&key) {
             Some(old)
                 if old.origin.partition != origin.partition && old.timestamp_ms > timestamp_ms =>
             {
                 return Ok(());
             }
-            Some(old) => [&key, &old.row]
-                .into_iter()
-                .for_each(|held| self.account.release(held)),
+            Some(old) => {
+                self.account.release(&key);
+                self.account.release(&old.row);
+                for (value, old) in row.iter_mut().flatten().zip(&old.row) {
+                    if self.has_placeholders && is_unavailable(value) {
+                        value.clone_from(old);
+                    }
+                }
+            }
             None => {}
         }
 
@@ -271,6 +318,7 @@ impl Reader {
                 origin,
                 timestamp_ms,
                 row,
+                copies: 1,
             },
         );
         Ok(())
@@ -289,6 +337,7 @@ impl Reader {
             )));
         }
 
+        self.sequence.clear();
         self.latest.retain(|key, old| {
             let is_gone = [origin, unnamed].contains(&old.origin);
             if is_gone {
@@ -302,11 +351,21 @@ impl Reader {
 
     /// Takes the next row after a table's topic has been fully scanned, and returns that row's
     /// memory to the query's budget. The scan has buffered the latest row of each key.
-    pub(super) fn release(&mut self) -> Option<Vec<Value>> {
-        let row = std::mem::take(&mut self.latest.get_index_mut(self.released)?.1.row);
-        self.released += 1;
-        self.account.release(&row);
-        Some(row)
+    pub(super) fn release(&mut self, context: &mut Context) -> Option<Vec<Value>> {
+        loop {
+            let (_, latest) = self.latest.get_index_mut(self.released)?;
+            if latest.copies > 1 {
+                latest.copies -= 1;
+                return Some(latest.row.clone());
+            }
+
+            let row = std::mem::take(&mut latest.row);
+            self.released += 1;
+            self.account.release(&row);
+            if !self.has_placeholders || self.filters.iter().all(|it| it.holds(&row, context)) {
+                return Some(row);
+            }
+        }
     }
 
     /// Returns the heading and the detail lines that `EXPLAIN` shows for this input's scan.

@@ -33,10 +33,11 @@ impl Scan {
         now_ms: i64,
     ) -> Scan {
         let of_pseudo_column = |position: usize| match source {
-            Some(source) => {
+            // An event may need the earlier ones of its row.
+            Some(source) if source.changes.is_none() => {
                 column_bounds(conditions, source.columns.len() + position, scope, now_ms)
             }
-            None => (0, i64::MAX),
+            _ => (0, i64::MAX),
         };
         let [times, partitions, offsets] = [0, 1, 2].map(of_pseudo_column);
         let partition = |number: i64| number.clamp(-1, i32::MAX.into()) as i32;

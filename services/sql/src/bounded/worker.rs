@@ -20,7 +20,7 @@ use super::operator::groups::Rule;
 use super::partial_groups::PartialGroups;
 use super::reader::RowOrigin;
 use crate::expression::{Context, Expression};
-use crate::format::{RawRecord, Reading};
+use crate::format::{RawRecord, Reading, RowEffect};
 use crate::{Error, Result, Value};
 
 /// The part of a topic scan that runs on worker threads: it decodes and filters records in parallel
@@ -94,7 +94,11 @@ impl Plan {
 
         Some(Worker {
             decoder: reader.decoder.clone()?,
-            filters: reader.filters[..reader.plain_filters].to_vec(),
+            filters: if reader.has_placeholders {
+                Vec::new()
+            } else {
+                reader.filters[..reader.plain_filters].to_vec()
+            },
             grouping: if reader.is_plain() {
                 reader.grouping.clone()
             } else {
@@ -265,7 +269,9 @@ impl BatchBuilder<'_> {
         self.decoder
             .read_again(self.json.as_mut(), record, &mut self.row, &mut self.reading)?;
         let reading = &self.reading;
-        if reading.unfit > 0 || reading.has_doubt && self.decoder.meaning == RecordSemantics::Record
+        if reading.unfit > 0
+            || reading.has_doubt && self.decoder.meaning == RecordSemantics::Record
+            || matches!(reading.effect, RowEffect::Truncate | RowEffect::Nothing)
         {
             return None;
         }

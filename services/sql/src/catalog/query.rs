@@ -70,6 +70,13 @@ pub struct PersistentQuery {
     /// Whether all the rows that it has written to a table name it in a header.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) marks_all_rows: bool,
+    /// Whether it has gone on from the state of another text, so that its rows may not be those of
+    /// its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_altered: bool,
+    /// See [`TableColumns::edition`](ottla_formats::topic::TableColumns::edition).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) edition: Option<u64>,
     /// `None` for a query of ksqlDB's planner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<View>,

@@ -6,8 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, PersistentQuery, Purpose};
+use super::{Catalog, PersistentQuery, Purpose, Source};
 use crate::command::{Change, Command};
+use crate::format::table_columns;
+use crate::syntax::SourceKind;
 
 /// The rows in its topic that a query takes over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,14 +44,29 @@ impl Catalog {
         ))
     }
 
-    /// Describes how `query` takes over the rows that the `running` query and ended ones have
-    /// written to `topic`.
-    pub(crate) fn rebuild_of(
-        &self,
-        topic: &str,
-        running: Option<&PersistentQuery>,
-        query: &PersistentQuery,
-    ) -> Rebuild {
+    /// Returns the table that was last written to `topic`, and the edition of its rows.
+    pub(crate) fn last_edition(&self, topic: &str) -> Option<(&Source, Option<u64>)> {
+        let mut running = self.queries().filter(|query| !query.is_building());
+        let running =
+            running.find(|it| it.sink.kind == SourceKind::Table && it.sink.topic == topic);
+        let former = || {
+            self.former_editions
+                .get(topic)
+                .map(|(table, it)| (table, *it))
+        };
+        running.map(|it| (&it.sink, it.edition)).or_else(former)
+    }
+
+    /// Has `query` take over the rows that the `running` query and ended ones have written to its
+    /// topic.
+    pub(crate) fn rebuild(&self, running: Option<&PersistentQuery>, query: &mut PersistentQuery) {
+        let topic = &query.sink.topic;
+        let columns = |table| serde_json::json!(table_columns(table));
+        let last = self.last_edition(topic);
+        if last.is_some_and(|(table, _)| columns(table) != columns(&query.sink)) {
+            query.edition = Some(self.next_number);
+        }
+
         let ended = self.former_writers(topic).map(|(id, _)| id);
         let claims_unmarked = |running: &PersistentQuery| {
             !running.marks_all_rows
@@ -58,7 +75,7 @@ impl Catalog {
                     .as_ref()
                     .is_some_and(|it| it.claims_unmarked)
         };
-        Rebuild {
+        query.rebuild = Some(Rebuild {
             predecessors: ended
                 .chain(running.map(|query| &query.id))
                 .cloned()
@@ -66,7 +83,7 @@ impl Catalog {
             claims_unmarked: running.is_some_and(claims_unmarked),
             partitions: query.partitions.iter().copied().max().unwrap_or(1),
             is_building: true,
-        }
+        });
     }
 
     /// Returns the query that fills the stream or table `name`. One that is still building counts

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::command::Contents;
-use crate::format::{Encoding, Format, Guess, OpenTypes, RowWriter, TopicInference};
+use crate::format::{Changes, Encoding, Format, Guess, OpenTypes, RowWriter, TopicInference};
 use crate::syntax::{MAX_COLUMNS, Query, SelectItem, SourceKind, quoted};
 use crate::{Error, ErrorKind, Result, Type};
 
@@ -58,6 +58,13 @@ pub struct Source {
     /// What later records may still change about those columns, if they are of plain JSON.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "open_v1")]
     pub(crate) open: Option<OpenTypes>,
+    /// `None` unless it is a table whose records are change events.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        rename = "changes_v1"
+    )]
+    pub(crate) changes: Option<Changes>,
     /// Whether the query that reads this table keeps its keys, so that it can follow a `TRUNCATE`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_captured: bool,
@@ -143,6 +150,7 @@ impl Source {
             observed: None,
             guess: None,
             open: None,
+            changes: None,
             is_captured: false,
             lacks_versions: false,
             keeps_order: false,
@@ -265,7 +273,12 @@ impl Source {
             let of_value = if *role == Role::Value { written } else { None };
             field(name, ty, of_value, written)
         };
-        self.columns.iter().map(column).collect()
+        let mut columns = Vec::from_iter(self.columns.iter().map(column));
+        let of_database = self.changes.iter().flat_map(|changes| &changes.columns);
+        for ((name, _), column) in columns.iter_mut().zip(of_database) {
+            name.clone_from(&column.name);
+        }
+        columns
     }
 
     /// Converts a stream whose columns were inferred from a topic's records into the form that is

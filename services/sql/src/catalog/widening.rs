@@ -5,7 +5,8 @@
 //! follow a number stops. One that cannot follow a first value reads it as text, and one that
 //! cannot take a new field keeps the fields that it has.
 //!
-//! A view compares and retracts rows by their bytes, so it is [built again](super::Rebuild) instead.
+//! A view compares and retracts rows by their bytes, so it is [built again](super::Rebuild)
+//! instead.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -138,7 +139,7 @@ impl Catalog {
 
             let is_rebuilt = query.view.is_some() && query.is_widened;
             if is_rebuilt && !query.is_building() {
-                query.rebuild = Some(self.rebuild_of(&query.sink.topic, Some(&query), &query));
+                self.rebuild(self.query(id), &mut query);
                 push(&|_| Change::Terminate {
                     ids: vec![id.clone()],
                 });

@@ -123,7 +123,7 @@ impl StatementValidator<'_> {
         let topic = self.create_topic_effect(create, &source, inputs)?;
         let registrations = self.registrations(&mut source, create.has_query())?;
         let retention_ms = match self.request.cluster.topic(&source.topic) {
-            Some(facts) => facts.retention_ms,
+            Some(facts) => named_retention_ms(create)?.or(facts.retention_ms),
             None => self.retention_ms(create, inputs)?,
         };
         let mut query = query(&source, retention_ms)?;
@@ -142,11 +142,37 @@ impl StatementValidator<'_> {
         })
     }
 
+    /// Returns the topic whose new settings could remove records that no query of its stream or
+    /// table has written, with the refusal for the case that it has any.
+    fn risk_of_loss(&self, planned: &Planned) -> Option<(String, Error)> {
+        let Some(Effect::ConfigureTopic { name, configs }) = &planned.topic else {
+            return None;
+        };
+        let (key, value) = configs.first()?;
+        let kept_ms = |ms: i64| if ms < 0 { i64::MAX } else { ms };
+        let present_ms = self.request.cluster.topic(name)?.retention_ms.map(kept_ms);
+        let is_longer = value.parse().is_ok_and(|ms| Some(kept_ms(ms)) > present_ms);
+        let old = self.catalog.source(&planned.source.name);
+        if is_longer || old.is_some_and(|old| old.is_derived && old.topic == *name) {
+            return None;
+        }
+
+        let refusal = Error::invalid(format!(
+            "{} needs {key}={value}, which could remove records that the topic {name} has already. \
+             Set that first, by `ottla topic set {name} {key}={value}`, or name another KAFKA_TOPIC.",
+            quoted(&planned.source.name)
+        ));
+        Some((name.clone(), refusal))
+    }
+
     /// Returns the decision that adds a stream or table, or replaces the one of its name.
     fn put(&self, create: &Create, mut planned: Planned) -> Result<Decision> {
         let succession = self
             .succeed(create, &mut planned)
             .map_err(|error| error.at(create.name.span))?;
+        let must_be_empty = succession
+            .must_be_empty
+            .or_else(|| self.risk_of_loss(&planned));
         let Planned {
             source,
             query,
@@ -172,7 +198,7 @@ impl StatementValidator<'_> {
             effects: topic.into_iter().collect(),
             query_id,
             warnings: succession.warnings,
-            must_be_empty: succession.must_be_empty,
+            must_be_empty,
             registrations,
             ..self.decision(change, command_id, message)
         })
@@ -564,8 +590,9 @@ impl StatementValidator<'_> {
         Ok(())
     }
 
-    /// Plans the creation of the Kafka topic behind a new stream or table. Returns `None` if the
-    /// topic exists, but fails if its partition or replica count contradicts the `WITH` clause.
+    /// Plans the creation of the Kafka topic behind a new stream or table. An existing one gets
+    /// the settings without which rows would expire. Fails if its partition or replica count
+    /// contradicts the `WITH` clause.
     fn create_topic_effect(
         &self,
         create: &Create,
@@ -608,7 +635,20 @@ impl StatementValidator<'_> {
                         facts.replicas
                     ),
                 )),
-                _ => Ok(None),
+                _ => {
+                    let is_result = policy == "compact" && create.has_query();
+                    let configs = match retention_ms.zip(facts.retention_ms) {
+                        Some((named, present)) if named != present => {
+                            vec![("retention.ms".to_owned(), named.to_string())]
+                        }
+                        _ if is_result && facts.is_deleting && facts.retention_ms != Some(-1) => {
+                            vec![("cleanup.policy".to_owned(), policy.to_owned())]
+                        }
+                        _ => return Ok(None),
+                    };
+                    let name = name.clone();
+                    Ok(Some(Effect::ConfigureTopic { name, configs }))
+                }
             };
         }
 
@@ -739,6 +779,11 @@ impl StatementValidator<'_> {
             settings.set(OFFSET_RESET, "earliest")?;
         }
         Ok(PersistentQuery {
+            edition: self
+                .catalog
+                .last_edition(&sink.topic)
+                .and_then(|(_, edition)| edition),
+            is_altered: false,
             id,
             statement: self.text.to_owned(),
             sources,

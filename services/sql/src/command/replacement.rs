@@ -3,6 +3,7 @@
 //! A table is [built again](crate::catalog::Rebuild). A stream cannot take its rows back, so its
 //! new query goes on from the state of the old one, as a table's does after `ALTER`.
 
+use super::Effect;
 use super::create::Planned;
 use super::decide::StatementValidator;
 use crate::catalog::{Column, OFFSET_RESET, PersistentQuery, Purpose, Source};
@@ -28,6 +29,7 @@ impl StatementValidator<'_> {
         let old = self.catalog.source(&create.name.text);
         let running = old.and_then(|old| self.catalog.filler_of(&old.name));
         let is_table = create.kind == SourceKind::Table && create.has_query();
+        let has_topic = !matches!(planned.topic, Some(Effect::CreateTopic { .. }));
         let is_from_now =
             create.keeps_state || self.request.settings.get(OFFSET_RESET) == Some("latest");
 
@@ -39,8 +41,13 @@ impl StatementValidator<'_> {
                     && !self.repeats(running, query) =>
             {
                 self.rebuild(create, old, running, query)?;
+                let has_same_key =
+                    old.keys().eq(query.sink.keys()) && old.window == query.sink.window;
+                let warning = "The key changes. If a sink writes this table to a database, drop the \
+                               sink's table and its topic, and create both again.";
                 Ok(Succession {
                     is_beside_old: true,
+                    warnings: Vec::from_iter((!has_same_key).then(|| warning.to_owned())),
                     ..Succession::default()
                 })
             }
@@ -48,13 +55,13 @@ impl StatementValidator<'_> {
                 if is_table && old.is_derived && old.kind == create.kind =>
             {
                 self.check_readers(old, &query.sink)?;
-                self.take_over(query, planned.topic.is_none())
+                self.take_over(query, has_topic)
             }
             (Some(old), _, query) => {
                 self.go_on(old, &planned.source, query.as_mut())?;
                 Ok(Succession::default())
             }
-            (None, _, Some(query)) if is_table => self.take_over(query, planned.topic.is_none()),
+            (None, _, Some(query)) if is_table => self.take_over(query, has_topic),
             (None, ..) => Ok(Succession::default()),
         }
     }
@@ -66,12 +73,17 @@ impl StatementValidator<'_> {
                 source.topic.clone(),
                 source.columns.clone(),
                 source.timestamp.clone(),
+                source.changes.as_ref().map(|it| it.columns.clone()),
             )
         };
         let meanings = |query: &PersistentQuery| {
             Vec::from_iter(query.sources.iter().chain([&query.sink]).map(meaning))
         };
-        running.select == new.select
+        let wants_history = self.request.settings.get(OFFSET_RESET) == Some("earliest")
+            && running.settings.get(OFFSET_RESET) == Some("latest");
+        !wants_history
+            && !running.is_altered
+            && running.select == new.select
             && running.view.as_ref().map(|view| view.session())
                 == new.view.as_ref().map(|view| view.session())
             && meanings(running) == meanings(new)
@@ -129,10 +141,7 @@ impl StatementValidator<'_> {
 
         query.is_paused = running.is_paused;
         query.settings.set(OFFSET_RESET, "earliest")?;
-        query.rebuild = Some(
-            self.catalog
-                .rebuild_of(&query.sink.topic, Some(running), query),
-        );
+        self.catalog.rebuild(Some(running), query);
         Ok(())
     }
 
@@ -159,7 +168,7 @@ impl StatementValidator<'_> {
         }
         if writers.iter().all(|(_, has_marks)| *has_marks) {
             self.check_inputs(query)?;
-            query.rebuild = Some(self.catalog.rebuild_of(&topic, None, query));
+            self.catalog.rebuild(None, query);
         } else {
             let refusal = Error::invalid(format!(
                 "The topic {topic} has the rows of an earlier table, and they cannot be told from \
@@ -299,6 +308,8 @@ impl StatementValidator<'_> {
         query.creation = running.creation;
         query.is_widened = running.is_widened;
         query.marks_all_rows = running.marks_all_rows;
+        query.is_altered = running.is_altered || query.select != running.select;
+        query.edition = running.edition;
         query.rebuild.clone_from(&running.rebuild);
         if let Some((view, stored)) = query.view.as_mut().zip(running.view.as_ref()) {
             view.workers = stored.workers;

@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, OFFSET_RESET, PersistentQuery, Source};
 use crate::command::{Decision, Effect, Request};
 use crate::format::Survey;
 use crate::run::Environment;
-use crate::syntax::{ExprKind, Query, Select, SelectItem, SourceKind, Statement};
+use crate::syntax::{ExprKind, Name, Query, Select, SelectItem, SourceKind, Statement};
 use crate::topics::{self, check_writable};
 use crate::{Error, Result, entity};
 
@@ -50,6 +50,19 @@ impl<H: Host> Executor<'_, H> {
                 continue;
             }
 
+            if let Some(source) = self.stored_source(statement, name) {
+                all.push(Found {
+                    source,
+                    sampled: None,
+                    notice: None,
+                    keeper: None,
+                });
+                continue;
+            }
+            if let Some(table) = self.find_changes(name).await? {
+                all.push(table);
+                continue;
+            }
             let topics = self.host.topics().await?;
             let Some(topic) = topics::named(name, topics.keys().map(String::as_str))? else {
                 continue;
@@ -86,6 +99,21 @@ impl<H: Host> Executor<'_, H> {
             all.push(found);
         }
         Ok(all)
+    }
+
+    /// Returns the columns that a running view has for the topic `name`, if the statement goes on
+    /// from its state. The topic may have lost the records that they were inferred from.
+    fn stored_source(&self, statement: &Statement, name: &Name) -> Option<Source> {
+        let Statement::Create(create) = statement else {
+            return None;
+        };
+        let running = self.host.catalog().filler_of(&create.name.text)?;
+        let is_repeated = create.or_replace && create.view.as_ref()?.text == running.select;
+        let mut sources = running.sources.iter();
+        sources
+            .find(|source| source.guess.is_some() && source.name == name.text)
+            .filter(|_| running.view.is_some() && (create.keeps_state || is_repeated))
+            .cloned()
     }
 
     /// Extends the columns that were inferred from a sample to the whole backlog of `select`. Once
@@ -135,7 +163,10 @@ impl<H: Host> Executor<'_, H> {
             .iter()
             .try_for_each(|query| check_writable(&query.sink.topic))?;
         for effect in &decision.effects {
-            if let Effect::CreateTopic { name, .. } | Effect::DeleteTopic(name) = effect {
+            if let Effect::CreateTopic { name, .. }
+            | Effect::ConfigureTopic { name, .. }
+            | Effect::DeleteTopic(name) = effect
+            {
                 check_writable(name)?;
             }
         }

@@ -9,8 +9,9 @@ use ottla_formats::topic::schema_id;
 use super::{Executor, Host, Permission, Topics, system};
 use crate::bounded::{self, Input, Options, Plan};
 use crate::catalog::{Catalog, PersistentQuery, Source};
+use crate::command::TopicFacts;
 use crate::error::state;
-use crate::format::{Registry, TopicInference};
+use crate::format::{Registry, TopicInference, begins_with_copy, table_of_changes};
 use crate::functions::SessionFacts;
 use crate::syntax::{self, Dialect, Expr, ExprKind, Name, Query, Select, SourceKind};
 use crate::topics::{self, is_internal};
@@ -165,8 +166,48 @@ impl<H: Host> Executor<'_, H> {
                 });
             }
         }
+        if let Some(table) = self.find_changes(name).await? {
+            return Ok(table);
+        }
         self.infer(&self.topic(name, "stream, table or topic").await?)
             .await
+    }
+
+    /// Resolves a name such as `shop.orders` to the current rows of a topic of change events,
+    /// unless a topic has that very name.
+    pub(super) async fn find_changes(&self, name: &Name) -> Result<Option<Found>, H::Error> {
+        if !name.text.contains('.') {
+            return Ok(None);
+        }
+        let all = self.host.topics().await?;
+        let names = || all.keys().map(String::as_str);
+        if topics::named(name, names())?.is_some() {
+            return Ok(None);
+        }
+        let Some(topic) = topics::of_changes(name, names())? else {
+            return Ok(None);
+        };
+
+        self.host.need(Permission::Read(topic)).await?;
+        let samples = self.host.sample(topic).await?;
+        let registry = self.host.environment().registry;
+        let table = || table_of_changes(&name.text, topic, &samples, registry.as_ref());
+        let source = self.host.compute(table)?;
+
+        let mut facts = TopicFacts::default();
+        self.host.history(topic, &mut facts).await?;
+        let notice = (facts.lacks_history && !begins_with_copy(topic, &samples)).then(|| {
+            format!(
+                "The topic {topic} has lost its oldest events, so rows of {} may be missing.",
+                name.text
+            )
+        });
+        Ok(Some(Found {
+            source,
+            sampled: None,
+            notice,
+            keeper: None,
+        }))
     }
 
     /// Finds a declared stream or table by name. In the PostgreSQL dialect, a lower-case name is

@@ -78,6 +78,10 @@ impl Compiler<'_> {
             reads.push(compiler.into_reads());
         }
 
+        // The planner leaves out the columns that no expression reads.
+        let columns = reads.iter().flat_map(|reads| &reads.columns);
+        self.reads.columns.extend(columns);
+
         let ty = subquery.bind(&mut nodes)?;
         let compiled = nodes.into_iter().zip(reads).zip(arguments);
         let arguments = compiled.map(|((node, reads), expr)| Expression::new(node, reads, expr));

@@ -102,17 +102,8 @@ impl TopicInference {
         registry: Option<&Arc<dyn Registry>>,
         has_logical_types: bool,
     ) -> Self {
-        let encoding = Encoding {
-            nullables: Some(Nullables::Optional),
-            ..Encoding::new(Format::Json)
-        };
         let [key, value] = [true, false].map(|is_key| {
-            let reader = Arc::new(registered::reader(
-                topic,
-                is_key,
-                &encoding,
-                registry.cloned(),
-            ));
+            let reader = Arc::new(inferred_reader(topic, is_key, registry));
             PayloadInference {
                 reader,
                 has_logical_types,
@@ -528,6 +519,19 @@ impl PayloadInference {
             .chain(strays)
             .reduce(|ty, strays| merge_types(ty, strays, |own, _| own))
     }
+}
+
+/// Returns the decoder of the keys or values of a topic that nobody has declared.
+pub(super) fn inferred_reader(
+    topic: &str,
+    is_key: bool,
+    registry: Option<&Arc<dyn Registry>>,
+) -> topic::Reader {
+    let encoding = Encoding {
+        nullables: Some(Nullables::Optional),
+        ..Encoding::new(Format::Json)
+    };
+    registered::reader(topic, is_key, &encoding, registry.cloned())
 }
 
 /// Parses the bytes as exactly one JSON value, or returns `None`.

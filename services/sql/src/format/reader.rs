@@ -10,6 +10,7 @@ use ottla_formats::json::RowDecoder;
 use ottla_formats::time_pattern::{Dialect, TimePattern, Zone};
 use ottla_formats::topic::{self, Headers, TABLE_HEADER, TRUNCATE_HEADER};
 
+use super::changes::ChangeReader;
 use super::conversion::ConversionState;
 use super::registered::Registry;
 use super::structured::StructuredReader;
@@ -66,6 +67,23 @@ pub struct Reading {
     pub window: Option<(i64, i64)>,
     /// Whether wider column types might have preserved more of the record.
     pub(crate) has_doubt: bool,
+    pub(crate) effect: RowEffect,
+}
+
+/// What a record does to a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RowEffect {
+    /// It replaces or deletes the row of its key.
+    #[default]
+    Row,
+    /// It adds or removes one of the equal rows of a table without a key. `sequence` rises with
+    /// each change, so that one is known which is sent again. It is empty for the rows of a copy.
+    Copy {
+        sequence: String,
+    },
+    /// It removes all rows of its partition.
+    Truncate,
+    Nothing,
 }
 
 /// The reason why a record could not be decoded into a row.
@@ -95,6 +113,8 @@ pub struct RowReader {
     null_key: &'static [u8],
     uses_key: bool,
     gives_key: bool,
+    /// For a table of change events, this takes the place of `key` and `value`.
+    changes: Option<Box<ChangeReader>>,
 }
 
 /// The part of a record from which a key column, header column or pseudocolumn is read.
@@ -175,6 +195,18 @@ impl RowReader {
         mut fields: Vec<Option<usize>>,
         registry: Option<Arc<dyn Registry>>,
     ) -> Result<Self> {
+        // An event has the columns of its key in its row too.
+        let flat = source.changes.as_ref().map(|_| {
+            let value = |it: &Column| match it.role {
+                Role::Key => Column::new(&it.name, it.ty.clone(), Role::Value),
+                _ => it.clone(),
+            };
+            Source {
+                columns: source.columns.iter().map(value).collect(),
+                ..source.clone()
+            }
+        });
+        let source = flat.as_ref().unwrap_or(source);
         // A query writes 9.9 rounded as 10, although the type of its column lacks that digit.
         let widened = source.is_derived.then(|| Source {
             columns: source.columns.iter().map(Column::with_carry).collect(),
@@ -206,7 +238,9 @@ impl RowReader {
             .collect();
 
         let keys: Vec<_> = source.part(true).1.into_iter().map(Some).collect();
+        let of_changes = |changes| ChangeReader::new(source, changes, &values, registry.as_ref());
         Ok(Self {
+            changes: source.changes.as_ref().map(of_changes).map(Box::new),
             width,
             key: PayloadReader::new(source, true, &keys, registry.clone())?,
             value: PayloadReader::new(source, false, &values, registry)?,
@@ -254,6 +288,10 @@ impl RowReader {
             timestamp_ms: record.timestamp_ms,
             ..Reading::default()
         };
+        if let Some(changes) = &self.changes {
+            *row = changes.read(record, &mut reading)?;
+            return self.complete(record, &mut reading, row).map(|()| reading);
+        }
         if self.uses_key {
             self.read_key(record, &mut reading)?;
         }
@@ -280,7 +318,9 @@ impl RowReader {
     /// Returns the decoder that [`RowReader::refill`] needs, if the values may be plain JSON.
     pub(crate) fn row_decoder(&self) -> Option<RowDecoder<'_>> {
         match &self.value.codec {
-            Codec::Structured(reader) if self.value.bare.is_none() => reader.row_decoder(),
+            Codec::Structured(reader) if self.value.bare.is_none() && self.changes.is_none() => {
+                reader.row_decoder()
+            }
             _ => None,
         }
     }

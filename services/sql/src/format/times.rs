@@ -77,6 +77,10 @@ impl Source {
             let is_time = !matches!(position - self.columns.len(), 1 | 2);
             return is_time.then(|| Label::Zoned.ty());
         };
+        if let Some(changes) = &self.changes {
+            let column = changes.columns.get(position)?;
+            return column.is_zoned.then(|| Label::Zoned.ty());
+        }
         let seen = self
             .observed
             .as_ref()

@@ -2,11 +2,12 @@
 
 use ottla_client::ProducerRecord;
 use ottla_formats::json::{Mapping, Writer};
+use ottla_formats::topic::{ColumnType, KeyFormat, KeyWindow, TableColumns};
 use ottla_formats::{DataError, Schema};
 
 use super::registered::SchemaWriter;
 use super::{Format, delimited, kafka, null_key};
-use crate::catalog::{Source, SourceWindow};
+use crate::catalog::{Column, Source, SourceWindow};
 use crate::syntax::SourceKind;
 use crate::{Result, Value};
 
@@ -111,6 +112,37 @@ impl RowWriter {
             headers: Vec::new(),
         })
     }
+}
+
+/// Describes the rows of a query's `table` for their header. Returns `None` for the formats that
+/// the header does not cover.
+pub(crate) fn table_columns(table: &Source) -> Option<TableColumns> {
+    let typed = |column: &Column| {
+        let schema = column.ty.with_carry().schema();
+        (column.name.clone(), ColumnType::of(&schema))
+    };
+    let format = match table.key_format.format {
+        Format::Kafka => KeyFormat::Kafka,
+        Format::Json if table.key_format.is_unwrapped() => KeyFormat::Json,
+        Format::Json => KeyFormat::Object,
+        _ => return None,
+    };
+    let value = match table.value_format.format {
+        _ if table.value_format.is_unwrapped() => return None,
+        Format::Json => Some(table.values().map(typed).collect()),
+        format if format.is_registered() => None,
+        _ => return None,
+    };
+    let window =
+        |window: SourceWindow| window.size_ms().map_or(KeyWindow::Session, KeyWindow::Size);
+    Some(TableColumns {
+        topic: table.topic.clone(),
+        edition: None,
+        key: table.keys().map(typed).collect(),
+        format,
+        window: table.window.map(window),
+        value,
+    })
 }
 
 impl PayloadWriter {

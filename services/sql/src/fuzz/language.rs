@@ -15,6 +15,16 @@ const RECORDS: [&[u8]; 2] = [
     br#"{"a": -9223372036854775808}"#,
 ];
 
+/// Of the two readings of a table's query, ksqlDB's is the one that is printed.
+fn as_printed(mut statement: syntax::Statement) -> syntax::Statement {
+    if let syntax::Statement::Create(create) = &mut statement
+        && create.query.is_some()
+    {
+        create.view = None;
+    }
+    statement
+}
+
 /// Checks that a statement is refused, or is printed as an equivalent one. A query is run too.
 pub(super) fn script(bytes: &[u8]) {
     let script = String::from_utf8_lossy(bytes);
@@ -26,7 +36,7 @@ pub(super) fn script(bytes: &[u8]) {
         let outcome = syntax::parse(&text, &types).map(|statement| {
             match syntax::parse(&statement.to_string(), &types) {
                 Err(error) if error.kind() == ErrorKind::Limit => {}
-                again => assert_eq!(again.as_ref(), Ok(&statement), "{text}"),
+                again => assert_eq!(again.map(as_printed), Ok(as_printed(statement)), "{text}"),
             }
         });
         let runs = [Dialect::Ksql, Dialect::Postgres].map(|dialect| run(&text, dialect, &RECORDS));

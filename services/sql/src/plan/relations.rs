@@ -30,6 +30,13 @@ impl Relations {
         };
         let is_star = |item: &SelectItem| matches!(item, SelectItem::All { .. });
         for (relation, mut source) in query.relations().zip(sources) {
+            if source.changes.is_some() {
+                let sentence = format!(
+                    "{} is a table of change events. A query that ends or a materialized view can read it.",
+                    crate::syntax::quoted(&source.name)
+                );
+                return Err(Error::invalid(sentence).at(relation.name.span));
+            }
             source.is_starred |= source.open.is_some() && query.select.iter().any(is_star);
             let qualifier = relation.qualifier();
             relations

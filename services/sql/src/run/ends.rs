@@ -2,15 +2,16 @@
 
 use bigdecimal::{BigDecimal, ToPrimitive as _};
 use ottla_client::ConsumerRecord;
-use ottla_formats::topic::QUERY_HEADER;
+use ottla_formats::topic::TRUNCATE_HEADER;
 use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Result};
 
 use super::misfits::Misfits;
+use super::publisher::without_table_headers;
 use super::row::{Key, Row};
 use super::{Environment, Incident};
 use crate::catalog::{Column, PersistentQuery, Settings, Source, Widening};
 use crate::expression::coerce;
-use crate::format::{RawRecord, ReadError, Reading, RowReader, RowTime, RowWriter};
+use crate::format::{RawRecord, ReadError, Reading, RowEffect, RowReader, RowTime, RowWriter};
 use crate::plan::{Input, Plan};
 use crate::syntax::{SourceKind, quoted};
 use crate::{Type, Value, values};
@@ -24,6 +25,8 @@ pub(super) struct SourceDecoder {
     misfits: Option<Misfits>,
     is_table: bool,
     is_captured: bool,
+    /// Whether the records are change events. To skip one would leave its row as it was for good.
+    has_changes: bool,
     /// Whether a record without a value is a row too.
     keeps_tombstones: bool,
     /// The window by which the NULL key of a joined table differs from those of the other tables.
@@ -57,6 +60,7 @@ impl SourceDecoder {
             misfits: None,
             is_table: input.source.kind == SourceKind::Table,
             is_captured: input.source.is_captured,
+            has_changes: input.source.changes.is_some(),
             keeps_tombstones: false,
             null_mark: None,
             environment: environment.clone(),
@@ -135,6 +139,14 @@ impl SourceDecoder {
             return Err(ErrorKind::Unavailable.because(error.message));
         }
 
+        if self.has_changes {
+            return Err(ErrorKind::Processing.because(format_args!(
+                "{}-{} at offset {}, {error}. After a migration, CREATE OR REPLACE gives the view \
+                 the new columns",
+                raw.topic, raw.partition, raw.offset
+            )));
+        }
+
         let is_fatal = if error.is_time {
             self.fails_on_time
         } else {
@@ -191,7 +203,7 @@ impl Decoder<Key, Row> for SourceDecoder {
         }
 
         let mut values = Vec::new();
-        let reading = match self.rows.read(&raw.into(), &mut values) {
+        let mut reading = match self.rows.read(&raw.into(), &mut values) {
             Ok(reading) => reading,
             Err(error) => match self.read_misfit(raw, &error, &mut values)? {
                 Some(reading) => reading,
@@ -202,9 +214,25 @@ impl Decoder<Key, Row> for SourceDecoder {
             self.stop_for(misfits.other_types(&raw.into(), &reading, &values))?;
         }
 
-        // The header says who has written a record, so it must not pass on to another topic.
-        let mut headers = raw.headers.clone();
-        headers.retain(|(name, _)| name != QUERY_HEADER);
+        match std::mem::take(&mut reading.effect) {
+            RowEffect::Row => {}
+            RowEffect::Copy { sequence } => reading.key.push(sequence.into()),
+            RowEffect::Nothing => return Ok(None),
+            RowEffect::Truncate => {
+                let event = Record::new(Key::default(), Row::NULL, raw.timestamp);
+                return Ok(Some(
+                    event.with_header(TRUNCATE_HEADER, raw.topic.to_string()),
+                ));
+            }
+        }
+        if self.has_changes && reading.unfit > 0 {
+            let message = format!(
+                "{}-{} at offset {}: a value is NULL, since its column cannot hold it",
+                raw.topic, raw.partition, raw.offset
+            );
+            (self.environment.log)(Incident::Failed { message });
+        }
+
         let null_mark = self.null_mark.filter(|_| reading.key == [Value::Null]);
         Ok(Some(Record {
             key: Key {
@@ -214,7 +242,7 @@ impl Decoder<Key, Row> for SourceDecoder {
             },
             value: Row((!reading.is_tombstone || self.keeps_tombstones).then_some(values)),
             timestamp: reading.timestamp_ms,
-            headers,
+            headers: without_table_headers(&raw.headers),
         }))
     }
 }

@@ -13,15 +13,15 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use md5::{Digest as _, Md5};
 use ottla_client::partitioner::murmur2;
-use ottla_formats::topic::QUERY_HEADER;
+use ottla_formats::topic::{COLUMNS_HEADER, ColumnType, QUERY_HEADER};
 use ottla_streams::{
-    Consumed, Context, Encoder as _, KStream, Processor, Produced, Punctuation, PunctuationType,
-    Record, Result, Serde, StoreBuilder, StreamsBuilder,
+    Consumed, Context, Encoder as _, Headers, KStream, Processor, Produced, Punctuation,
+    PunctuationType, Record, Result, Serde, StoreBuilder, StreamsBuilder,
 };
 
 use super::row::{Key, Row, malformed};
 use crate::catalog::{PersistentQuery, Rebuild};
-use crate::format::RowWriter;
+use crate::format::{RowWriter, table_columns};
 use crate::syntax::SourceKind;
 
 /// The topic through which the wanted and the shown rows of a key reach one task.
@@ -46,7 +46,11 @@ pub(super) fn write(
 ) -> crate::Result<()> {
     let writer = RowWriter::new(&query.sink)?;
     let topic = &*query.sink.topic;
-    let mark = Mark(Bytes::from(query.id.clone()));
+    let columns = columns_header(query);
+    let mark = Mark {
+        id: query.id.clone().into(),
+        columns: columns.clone(),
+    };
     let Some(rebuild) = &query.rebuild else {
         let marked = match query.sink.kind {
             SourceKind::Table => &rows.named("Mark").process_values(move || mark.clone(), &[]),
@@ -66,6 +70,7 @@ pub(super) fn write(
 
     let observer = Observer {
         id: query.id.clone(),
+        columns,
         rebuild: Arc::new(rebuild.clone()),
     };
     let records = Consumed::<Option<Bytes>, Option<Bytes>>::from(topic).earliest();
@@ -104,13 +109,42 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Names the query in a header of each record.
+fn columns_header(query: &PersistentQuery) -> Option<Bytes> {
+    let mut columns = table_columns(&query.sink)?;
+    columns.edition = query.edition;
+    // The type of a widened number grows with the values. The lake widens its column to this one.
+    for (_, ty) in columns.value.iter_mut().flatten() {
+        if query.is_widened && matches!(ty, ColumnType::Decimal(..)) {
+            *ty = ColumnType::NUMERIC;
+        }
+    }
+    Some(serde_json::json!(columns).to_string().into())
+}
+
+/// Returns `headers` without those of [`Mark`]. They say who has written a record and how, so they
+/// must not pass on to another topic, and a test does not have to expect them.
+pub(crate) fn without_table_headers(headers: &Headers) -> Headers {
+    let mut headers = headers.clone();
+    headers.retain(|(name, _)| name != QUERY_HEADER && name != COLUMNS_HEADER);
+    headers
+}
+
+/// Names the query and the table's columns in headers of each record.
 #[derive(Clone)]
-struct Mark(Bytes);
+struct Mark {
+    id: Bytes,
+    columns: Option<Bytes>,
+}
 
 impl<K: Serde, V: Serde> Processor<K, V> for Mark {
     fn process(&mut self, cx: &mut Context<'_, K, V>, record: Record<K, V>) -> Result {
-        cx.forward(record.with_header(QUERY_HEADER, self.0.clone()))
+        let record = record.with_header(QUERY_HEADER, self.id.clone());
+        cx.forward(match self.columns.clone() {
+            Some(columns) if record.header(COLUMNS_HEADER).is_none() => {
+                record.with_header(COLUMNS_HEADER, columns)
+            }
+            _ => record,
+        })
     }
 
     fn fork(&self) -> Option<Self> {
@@ -124,6 +158,8 @@ enum Message {
     Wanted(Option<Bytes>),
     /// The topic's last record is an earlier query's.
     Shown(Option<Digest>),
+    /// It is an earlier query's row with other columns, and has this header of them.
+    Outdated(Bytes),
     /// The topic's last record is somebody else's.
     Foreign,
 }
@@ -136,6 +172,7 @@ impl Message {
             Self::Shown(None) => (2, &[]),
             Self::Shown(Some(digest)) => (3, digest),
             Self::Foreign => (4, &[]),
+            Self::Outdated(columns) => (5, columns),
         };
         [&[VERSION, tag], content].concat().into()
     }
@@ -149,6 +186,7 @@ impl Message {
                 Self::Shown(Some(digest.try_into().map_err(|_| malformed())?))
             }
             [VERSION, 4] => Self::Foreign,
+            [VERSION, 5, ..] => Self::Outdated(bytes.slice(2..)),
             _ => return Err(malformed()),
         })
     }
@@ -181,6 +219,7 @@ impl Processor<Key, Row, Bytes, Bytes> for Encode {
 #[derive(Clone)]
 struct Observer {
     id: String,
+    columns: Option<Bytes>,
     rebuild: Arc<Rebuild>,
 }
 
@@ -198,7 +237,12 @@ impl Processor<Option<Bytes>, Option<Bytes>, Bytes, Bytes> for Observer {
         };
         let message = match record.header(QUERY_HEADER) {
             Some(id) if id == self.id.as_bytes() => return Ok(()),
-            Some(id) if is_earlier(id) => Message::Shown(record.value.as_deref().map(digest)),
+            Some(id) if is_earlier(id) => match (&record.value, record.header(COLUMNS_HEADER)) {
+                (Some(_), columns) if columns != self.columns.as_deref() => {
+                    Message::Outdated(Bytes::copy_from_slice(columns.unwrap_or_default()))
+                }
+                (value, _) => Message::Shown(value.as_deref().map(digest)),
+            },
             None if self.rebuild.claims_unmarked => {
                 Message::Shown(record.value.as_ref().map(|_| STALE))
             }
@@ -225,6 +269,8 @@ struct Entry {
     shown: Option<Digest>,
     /// Whether somebody else has written the key since this query last did.
     is_foreign: bool,
+    /// The header of an outdated row, by which readers can decode the key of its tombstone.
+    columns: Bytes,
 }
 
 impl Serde for Entry {
@@ -240,6 +286,8 @@ impl Serde for Entry {
         let mut bytes = vec![VERSION, flags];
         bytes.extend(self.timestamp.to_be_bytes());
         bytes.extend(self.shown.iter().flatten());
+        bytes.extend((self.columns.len() as u32).to_be_bytes());
+        bytes.extend_from_slice(&self.columns);
         bytes.extend(self.wanted.iter().flatten());
         Ok(Some(bytes.into()))
     }
@@ -251,8 +299,13 @@ impl Serde for Entry {
         let mut rest = rest;
         let timestamp = rest.try_get_i64().map_err(|_| malformed())?;
         let shown = (flags & 2 != 0).then(|| rest.try_get_u128()).transpose();
+        let length = rest.try_get_u32().map_err(|_| malformed())?;
+        let (columns, rest) = rest
+            .split_at_checked(length as usize)
+            .ok_or_else(malformed)?;
         Ok(Self {
             timestamp,
+            columns: Bytes::copy_from_slice(columns),
             shown: shown.map_err(|_| malformed())?.map(u128::to_be_bytes),
             wanted: (flags & 4 != 0).then(|| Bytes::copy_from_slice(rest)),
             is_foreign: flags & 1 != 0,
@@ -285,7 +338,8 @@ impl Publisher {
         self.sweep = Some(Sweep { after: None, timer });
     }
 
-    /// Writes the wanted row of `entry` unless the topic shows it. `record` has its key and headers.
+    /// Writes the wanted row of `entry` unless the topic shows it. `record` has its key and
+    /// headers.
     fn publish<V>(cx: &mut Sink<'_>, entry: &mut Entry, record: &Record<Bytes, V>) -> Result {
         let wanted = entry.wanted.as_deref().map(digest);
         if wanted == entry.shown {
@@ -298,7 +352,11 @@ impl Publisher {
         } else {
             record.timestamp
         };
-        let output = record.with(record.key.clone(), entry.wanted.clone());
+        let mut output = record.with(record.key.clone(), entry.wanted.clone());
+        let columns = std::mem::take(&mut entry.columns);
+        if wanted.is_none() && !columns.is_empty() {
+            output = output.with_header(COLUMNS_HEADER, columns);
+        }
         cx.forward(output.with_timestamp(timestamp))
     }
 }
@@ -332,6 +390,12 @@ impl Processor<Bytes, Bytes, Bytes, Option<Bytes>> for Publisher {
             }
             Message::Shown(digest) => {
                 entry.shown = digest;
+                entry.columns.clear();
+                entry.is_foreign = false;
+            }
+            Message::Outdated(columns) => {
+                entry.shown = Some(STALE);
+                entry.columns = columns;
                 entry.is_foreign = false;
             }
             Message::Foreign => {

@@ -15,7 +15,7 @@ use super::case::array;
 use super::schemas;
 use crate::catalog::{Source, SourceWindow};
 use crate::format::{Format, null_key};
-use crate::run::Environment;
+use crate::run::{Environment, without_table_headers};
 use crate::{Type, Value};
 
 /// Doubles that differ by less are equal.
@@ -159,7 +159,7 @@ impl ActualRecord {
                 is_exact,
             )?,
             timestamp: record.timestamp,
-            headers: record.headers.clone(),
+            headers: without_table_headers(&record.headers),
         })
     }
 

@@ -1,8 +1,8 @@
 //! [`Bag`]: the rows of one key of a step, sorted, and each with its count.
 //!
 //! Most keys have few rows, which lie in one entry of the store, the *head*. So a change costs one
-//! read and one write. Beyond [`HEAD_BYTES_MAX`] each row gets an entry of its own, so that a change
-//! costs the same however many there are.
+//! read and one write. Beyond [`HEAD_BYTES_MAX`] each row gets an entry of its own, so that a
+//! change costs the same however many there are.
 
 use bytes::{Buf as _, Bytes};
 use md5::{Digest as _, Md5};
@@ -192,8 +192,7 @@ impl Bag {
             return Ok(entries.clone());
         }
 
-        let prefix = [&self.address[..], &[SPILLED]].concat();
-        let mut after = prefix.clone();
+        let mut after = [&self.address[..], &[SPILLED]].concat();
         let mut page_entries = rows.saturating_add(1).min(PAGE_ENTRIES as u64) as usize;
         let mut entries = Vec::<Entry>::new();
         let mut taken = 0_u64;

@@ -69,7 +69,8 @@ impl Layout {
 }
 
 impl Circuit {
-    /// Arranges the steps from the last to the first, since each needs to know what is wanted of it.
+    /// Arranges the steps from the last to the first, since each needs to know what is wanted of
+    /// it.
     pub(super) fn new(graph: Graph) -> Self {
         let mut wanted = vec![Vec::<(usize, usize, Layout)>::new(); graph.nodes.len()];
         let mut steps = Vec::new();

@@ -124,7 +124,7 @@ impl Graph {
         let keys = source.columns.iter().zip(&fields);
         let keys = keys.filter(|(column, _)| column.role == Role::Key);
         let bounds = &fields[source.columns.len() + PSEUDO_COLUMNS.len()..];
-        let key = keys
+        let key: BTreeSet<_> = keys
             .map(|(_, field)| field)
             .chain(bounds)
             .copied()
@@ -132,7 +132,13 @@ impl Graph {
 
         let input = Input {
             is_table,
+            has_changes: source.changes.is_some(),
+            has_placeholders: source
+                .changes
+                .as_ref()
+                .is_some_and(|it| it.has_placeholders),
             conditions,
+            width: 0,
             columns: (records.columns.iter().flatten().copied())
                 .zip(fields.clone())
                 .collect(),
@@ -140,7 +146,7 @@ impl Graph {
         Relation {
             node: self.add(Operation::Input(input), vec![records.node], fields.clone()),
             columns: fields.into_iter().map(Some).collect(),
-            keys: if is_table { vec![key] } else { Vec::new() },
+            keys: Vec::from_iter((is_table && !key.is_empty()).then_some(key)),
             is_append_only: !is_table,
             ..Relation::default()
         }

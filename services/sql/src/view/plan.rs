@@ -197,8 +197,8 @@ impl ViewPlan {
 }
 
 impl Query {
-    /// Returns the selected columns with names and types that a topic can have. Those of `variables`
-    /// whose values need a conversion for that are replaced.
+    /// Returns the selected columns with names and types that a topic can have. Those of
+    /// `variables` whose values need a conversion for that are replaced.
     fn stored_columns(
         &mut self,
         dialect: Dialect,
@@ -254,8 +254,8 @@ impl Query {
             .min_by_key(Vec::len)
     }
 
-    /// Gives the rows a text that tells them apart, and returns its variable. The only row of a view
-    /// always has the same.
+    /// Gives the rows a text that tells them apart, and returns its variable. The only row of a
+    /// view always has the same.
     fn generate_key(&mut self, variables: &[Variable]) -> Variable {
         if self.rows.is_unique(&[]) {
             let key = Formula::constant(Value::from("1"));

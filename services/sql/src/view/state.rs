@@ -1,7 +1,7 @@
 //! [`State`]: the stores of a worker.
 //!
-//! All steps share one store, so that a view has the same few topics whatever its size. A key begins
-//! with the step's number, and the number of one of the step's collections.
+//! All steps share one store, so that a view has the same few topics whatever its size. A key
+//! begins with the step's number, and the number of one of the step's collections.
 
 use std::ops::Bound::Excluded;
 

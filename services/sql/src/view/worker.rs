@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_streams::{Context, Processor, Record, Result};
 
-use super::batch::{changes_of, read_record};
+use super::batch::{VERSION, changes_of, read_record};
 use super::circuit::Circuit;
 use super::formula::Evaluator;
 use super::router::{Outlet, Router};
@@ -36,6 +36,8 @@ pub(crate) struct Worker {
     router: Router,
     /// The latest time of the changes that are not all applied yet.
     latest_ms: i64,
+    /// Whether the next record should be preceded by [`Self::emit_units`].
+    owes_units: bool,
 }
 
 impl Worker {
@@ -45,6 +47,7 @@ impl Worker {
             workers,
             router: Router::new(evaluator, workers, None),
             latest_ms: 0,
+            owes_units: false,
         }
     }
 
@@ -61,7 +64,6 @@ impl Worker {
                     step: id,
                 };
                 outlet.emit(&mut [], 1)?;
-                cx.hold_back();
             }
         }
         Ok(())
@@ -99,15 +101,26 @@ impl Processor<(), Bytes, (), Output> for Worker {
     fn init(&mut self, cx: &mut Context<'_, (), Output>) -> Result {
         let own = cx.task_id().partition.cast_unsigned();
         self.router = Router::new(self.router.evaluator.clone(), self.workers, Some(own));
-        if own == 0 {
-            self.emit_units(cx)
-        } else {
-            Ok(())
+        let mut steps = self.circuit.steps.iter();
+        self.owes_units = own == 0 && steps.any(|step| matches!(step.operation, Operation::Unit));
+        if !self.owes_units {
+            return Ok(());
         }
+
+        // State without a committed offset would be taken for that of a group that has lost them.
+        // So the worker sends itself an empty batch, and begins at that.
+        let batch = Output::Batch {
+            worker: own,
+            changes: Bytes::from_static(&[VERSION]),
+        };
+        cx.forward(Record::new((), batch, cx.wall_clock_time()))
     }
 
     fn process(&mut self, cx: &mut Context<'_, (), Output>, record: Record<(), Bytes>) -> Result {
         self.latest_ms = self.latest_ms.max(record.timestamp);
+        if std::mem::take(&mut self.owes_units) {
+            self.emit_units(cx)?;
+        }
         read_record(&record.value, |step, change| {
             let step_of_view = self.circuit.steps.get(step);
             if !step_of_view.is_some_and(|step| step.takes(change.port)) {
@@ -125,9 +138,6 @@ impl Processor<(), Bytes, (), Output> for Worker {
     }
 
     fn flush(&mut self, cx: &mut Context<'_, (), Output>) -> Result {
-        if self.latest_ms == 0 {
-            self.latest_ms = cx.wall_clock_time();
-        }
         self.apply(cx)?;
         self.router.close_batches();
         self.forward_batches(cx)?;

@@ -55,7 +55,10 @@ fn change(site: &mut Site, count: usize) {
 fn difference(site: &mut Site, name: &str, select: &str) -> Option<String> {
     let shown = site.rows(&format!("SELECT x, y FROM {name}"));
     let wanted = site.rows(select);
-    (shown != wanted).then(|| format!("{select}\n  is {shown:?},\n not {wanted:?}"))
+    (shown != wanted).then(|| {
+        let tables = TABLES.map(|table| site.rows(&format!("SELECT k, g, n FROM {table}")));
+        format!("{select}\n  is {shown:?},\n not {wanted:?},\nover {tables:?}")
+    })
 }
 
 fn play(seed: u64) {
@@ -98,7 +101,14 @@ fn play(seed: u64) {
 
 #[test]
 fn a_view_equals_its_bounded_query() {
-    seeds("0..4").for_each(play);
+    seeds("0..3").for_each(play);
+}
+
+/// 25: the row of an aggregate of nothing was state without an offset.
+/// 58: a column that only a subquery read was left out.
+#[test]
+fn seeds_that_once_found_something() {
+    [25, 58].into_iter().for_each(play);
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn the_output_of_a_dropped_query_is_out_of_order_until_its_topic_is_deleted() {
 }
 
 #[test]
-fn a_replaced_query_keeps_its_id_and_its_stores() {
+fn an_altered_query_keeps_its_id_and_its_stores() {
     let mut session = shop();
     let internal = |session: &Session| {
         let topology = session
@@ -152,8 +152,7 @@ fn a_replaced_query_keeps_its_id_and_its_stores() {
     };
 
     let before = internal(&session);
-    let replace =
-        "CREATE OR REPLACE TABLE spent AS SELECT buyer, SUM(price) AS total, buyer + 1 AS next
+    let replace = "ALTER TABLE spent AS SELECT buyer, SUM(price) AS total, buyer + 1 AS next
         FROM orders WHERE id > 0 GROUP BY buyer;";
     session.run(replace).unwrap();
     assert_eq!(
@@ -176,7 +175,7 @@ fn a_command_of_a_newer_version_is_refused_by_its_version() {
     let wanted = r#"{"version":1,"statement":"CREATE TYPE t AS ARRAY<INT>;","number":4,"change":{"PutType":{"name":"T","definition":"ARRAY<INTEGER>"}}}"#;
     assert_eq!(text, wanted);
     assert_eq!(
-        Command::from_bytes(text.replace(":1,", ":2,").as_bytes())
+        Command::from_bytes(text.replace(":1,", ":3,").as_bytes())
             .unwrap_err()
             .kind(),
         ErrorKind::NotBuilt
@@ -255,8 +254,8 @@ fn refusals_say_what_is_wrong() {
             "on its primary key",
         ),
         (
-            "CREATE TABLE t AS SELECT city, MAX(id) FROM buyers GROUP BY city;",
-            "MAX cannot be applied to a table",
+            "CREATE MATERIALIZED VIEW t AS SELECT id, RANDOM() AS r FROM buyers;",
+            "RANDOM",
         ),
         (
             "CREATE TABLE t AS SELECT id, COUNT(*) FROM orders
@@ -264,8 +263,8 @@ fn refusals_say_what_is_wrong() {
             "WINDOWS_PER_RECORD_MAX",
         ),
         (
-            "CREATE OR REPLACE TABLE spent AS SELECT buyer, COUNT(price) AS total FROM orders GROUP BY buyer;",
-            "cannot change the joins, groups",
+            "ALTER TABLE spent AS SELECT buyer, COUNT(price) AS total FROM orders GROUP BY buyer;",
+            "cannot keep its state and change the joins, groups",
         ),
         (
             "INSERT INTO orders SELECT id, price FROM orders;",

@@ -31,7 +31,7 @@ const BACKOFF_MS: i64 = 10_000;
 const LOOK_MS: i64 = 100;
 /// A building query takes over its table once it has had no lag for so long in all. One thread
 /// runs all its tasks, and a record on its way between two of them is in no lag until its commit.
-const CAUGHT_UP_MS: i64 = 2_000;
+const CAUGHT_UP_US: u64 = 2_000_000;
 
 /// The playground's SQL server, which keeps the catalogue's persistent queries running.
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ struct Run {
     /// The wider columns that the query is stopping for.
     widening: Option<Widening>,
     /// The time that a building query has spent without lag, and when that was last added to.
-    without_lag_ms: i64,
+    without_lag_us: u64,
     ticked_at: Instant,
 }
 
@@ -358,8 +358,8 @@ impl Server {
             && thread.state() == State::Running
             && thread.metrics().values().all(|task| task.lag == 0)
         {
-            run.without_lag_ms += cx.now.monotonic.0 - before.0;
-            if run.without_lag_ms >= CAUGHT_UP_MS {
+            run.without_lag_us += cx.now.monotonic.0 - before.0;
+            if run.without_lag_us >= CAUGHT_UP_US {
                 self.append(id, "switch", self.catalog.switch(id).as_slice());
             }
         }
@@ -437,7 +437,7 @@ impl Server {
             next_number: job.sequence.load(Ordering::Relaxed),
             sequence: job.sequence,
             widening: None,
-            without_lag_ms: 0,
+            without_lag_us: 0,
             ticked_at: self.now.monotonic,
         })
     }

@@ -1,5 +1,6 @@
 //! The topics of exact copies, and the field that their events have beyond Debezium's.
 
+use ottla_formats::topic::unescape_name;
 use ottla_formats::{Schema, SchemaAndValue, Value};
 use serde::{Deserialize, Serialize};
 
@@ -8,9 +9,6 @@ use crate::capture::structure::Structure;
 
 /// The last field of the envelope. The lake reads it too.
 pub(super) const FIELD: &str = "ottla_v1";
-/// The name of the key's schema where a table has no key, after the topic. Its field is a digest of
-/// the row.
-pub(super) const ROW_DIGEST: &str = "RowDigest";
 
 /// The kind of a marker, a change event without a row. A marker tells consumers, for example, that
 /// a full copy of the table begins or ends, or that the table was dropped.
@@ -218,23 +216,6 @@ pub(super) fn excluded_table(settings: &Settings, topic: &str) -> Option<String>
     let schema = unescape_name(schema);
     let table = unescape_name(table);
     (!settings.captures(&schema, &table)).then(|| format!("{schema}.{table}"))
-}
-
-/// Decodes the `_uXXXX` escapes in a name.
-fn unescape_name(mut text: &str) -> String {
-    let mut units = Vec::new();
-    while let Some(letter) = text.chars().next() {
-        let unit = text
-            .strip_prefix("_u")
-            .and_then(|rest| u16::from_str_radix(rest.get(..4)?, 16).ok());
-        units.push(unit.unwrap_or(letter as u16));
-        text = &text[if unit.is_some() {
-            "_uXXXX".len()
-        } else {
-            letter.len_utf8()
-        }..];
-    }
-    String::from_utf16_lossy(&units)
 }
 
 /// Escapes a name for use in a topic name: any character but an ASCII letter, a digit or `-`

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::Record;
+use ottla_formats::topic::{COLUMN_ID, IS_TIME, ROW_DIGEST};
 use ottla_formats::{Schema, SchemaAndValue, Value};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use ring::digest::{SHA256, digest};
@@ -220,11 +221,17 @@ impl ExactTable {
         settings: &Settings,
     ) -> Self {
         let name = |suffix| settings.schema_name(&format!("{topic}.{suffix}"));
-        let row = Schema::structure(
-            columns
-                .iter()
-                .map(|column| (&*column.attribute.name, column.schema.clone())),
-        );
+        let row = Schema::structure(columns.iter().map(|column| {
+            let id = column
+                .defined
+                .id
+                .map(|(table, number)| format!("{table}.{number}"));
+            let schema = column
+                .schema
+                .clone()
+                .with_parameter(COLUMN_ID, id.unwrap_or_default());
+            (&*column.attribute.name, schema)
+        }));
         let record_key = record_key.unwrap_or_else(|| {
             if key.is_empty() {
                 RecordKey::Digest(columns.len())
@@ -238,7 +245,7 @@ impl ExactTable {
         });
         let key_schema = match &record_key {
             RecordKey::Digest(_) => {
-                Schema::structure([("digest", Schema::string())]).with_name(name(event::ROW_DIGEST))
+                Schema::structure([("digest", Schema::string())]).with_name(name(ROW_DIGEST))
             }
             RecordKey::Fields(names) => {
                 let schemas = key.iter().map(|place| &columns[*place]).map(|column| {
@@ -782,7 +789,10 @@ impl Column {
                 identifies: false,
             },
         )?;
-        let (schema, form) = types::exact_field(&kind);
+        let (mut schema, form) = types::exact_field(&kind);
+        if kind.name == "time" && !kind.is_array {
+            schema = schema.with_parameter(IS_TIME, "true");
+        }
         let expression = if attribute.generated.is_empty() {
             None
         } else {

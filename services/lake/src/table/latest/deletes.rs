@@ -20,6 +20,9 @@ use crate::table::reading::conform_batch;
 use crate::table::{Change, Table};
 
 const BATCH_ROWS: usize = 8_192;
+/// In the name of a file of deletes, this precedes the time of the first. So a restart does not put
+/// off the rewrite of its data file.
+const SINCE: &str = "since-v1-";
 
 /// Returns the schema of position deletes, with the field ids that Iceberg reserves.
 fn schema() -> Result<Schema> {
@@ -37,6 +40,11 @@ impl LatestRows {
         let schema = Arc::new(schema_to_arrow_schema(&schema()?)?);
         // Another engine's delete file may cover several data files.
         let mut own = FileName::parse(url, table.metadata()).map(|_| url.to_owned());
+        // Another engine's deletions may be of any age.
+        let since_ms = url
+            .rsplit('.')
+            .find_map(|part| part.strip_prefix(SINCE)?.parse().ok());
+        let since_ms = since_ms.unwrap_or(0);
         let mut batches = table
             .reader(url, deletes.file_size_in_bytes(), &schema)
             .await?
@@ -49,6 +57,8 @@ impl LatestRows {
                 if let Some(file) =
                     path.and_then(|path| self.files.get_mut(self.numbers.get(path)?))
                 {
+                    file.deleted_since_ms =
+                        Some(since_ms.min(file.deleted_since_ms.unwrap_or(i64::MAX)));
                     file.delete(*position as usize);
                     file.has_changed = false;
                     file.deletes = own.take().or(file.deletes.take());
@@ -107,9 +117,9 @@ impl File {
     /// Writes a position delete file with all deleted rows of this data file.
     async fn write_deletes(&mut self, table: &Table) -> Result<DataFile> {
         let schema = schema()?;
-        let url = self
-            .deletes
-            .insert(table.new_url("data", "deletes.parquet"));
+        let since_ms = self.deleted_since_ms.unwrap_or_default();
+        let extension = format!("{SINCE}{since_ms}.deletes.parquet");
+        let url = self.deletes.insert(table.new_url("data", &extension));
         let columns = Arc::new(schema_to_arrow_schema(&schema)?);
         let output = table.home.warehouse.output(url.clone());
         let mut writer = ParquetWriterBuilder::new(properties(&schema), Arc::new(schema))

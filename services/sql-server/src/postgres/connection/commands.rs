@@ -28,6 +28,8 @@ impl Connection {
             None => (Destination::Client, piece.text.to_owned()),
         };
         self.context.catalog = self.context.require_server()?.server.own_context().catalog;
+        // A view keeps the time zone of its statement.
+        self.session.facts.variables = self.variables.all();
 
         match statement::parse(
             &self.session,

@@ -1,8 +1,8 @@
 //! The subqueries of a view become joins.
 //!
 //! A correlated subquery is answered for its *domain*: the distinct values that the outer rows give
-//! it. All its rows carry those values, and its groups and limits keep them apart. Each outer row is
-//! then joined with the answer for its own values.
+//! it. All its rows carry those values, and its groups and limits keep them apart. Each outer row
+//! is then joined with the answer for its own values.
 
 use super::Lowering;
 use crate::bounded::operator::Tree;
@@ -181,7 +181,8 @@ impl Lowering<'_> {
         self.look_up(rows, exact(arguments.iter().copied()), doubted, key)
     }
 
-    /// Returns the distinct values of `variables` in `rows`, as columns with variables of their own.
+    /// Returns the distinct values of `variables` in `rows`, as columns with variables of their
+    /// own.
     fn distinct_values(&mut self, rows: &Relation, variables: &[Variable]) -> Relation {
         let values = self.graph.selected(rows, variables);
         let key = exact(values.columns.iter().flatten().copied());

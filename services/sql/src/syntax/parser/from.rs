@@ -177,12 +177,33 @@ impl Parser<'_> {
         }
 
         let mut name = self.topic_name()?;
-        if is_bare {
-            name.text = if self.is_postgres() {
-                name.text.to_lowercase()
+        let is_postgres = self.is_postgres();
+        let folded = |text: &str| {
+            if is_postgres {
+                text.to_lowercase()
             } else {
-                name.text.to_uppercase()
+                text.to_uppercase()
+            }
+        };
+        if is_bare {
+            name.text = folded(&name.text);
+        } else if self.eat(".") {
+            name.text.push('.');
+        }
+
+        // The name of a database's table may have quotes around either part.
+        if name.text.ends_with('.')
+            && matches!(self.kind(), Kind::Word(_) | Kind::Quoted(_))
+            && (!is_bare || self.span().start == name.span.end)
+        {
+            let is_bare = matches!(self.kind(), Kind::Word(_));
+            let table = self.topic_name()?;
+            name.text += &if is_bare {
+                folded(&table.text)
+            } else {
+                table.text
             };
+            name.span.end = table.span.end;
         }
         Ok((schema, name))
     }

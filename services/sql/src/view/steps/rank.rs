@@ -208,8 +208,8 @@ impl Rank {
     }
 }
 
-/// Lowers the counts of sorted `entries` to their rows from number `start` to before `end`, and with
-/// `keeps_ties` those that tie with the last.
+/// Lowers the counts of sorted `entries` to their rows from number `start` to before `end`, and
+/// with `keeps_ties` those that tie with the last.
 fn cut(entries: &mut [Entry], start: u64, end: u64, keeps_ties: bool) {
     let mut position = 0_u64;
     let mut last_order = None;

@@ -66,7 +66,11 @@ fn name(query: &Json) -> Html {
 fn state(query: &Json) -> Html {
     let notices = items(&query["queryNotices"]);
     match query["state"].as_str().unwrap_or("RUNNING") {
-        "RUNNING" if notices.iter().any(|it| it["type"] == "BUILDING") => {
+        "RUNNING"
+            if notices
+                .iter()
+                .any(|it| it["type"].as_str() == Some("BUILDING")) =>
+        {
             badge(Tone::Plain, t("다시 계산 중", "BUILDING"))
         }
         "RUNNING" if !notices.is_empty() => badge(Tone::Plain, t("대기 중", "WAITING")),
