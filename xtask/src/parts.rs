@@ -136,6 +136,13 @@ pub const GATE: &[Phase] = &[
         operations::capture,
     ),
     in_python(
+        "views",
+        120,
+        "materialized views over captured tables, and their copies",
+        &[POSTGRES, PYTHON],
+        operations::views,
+    ),
+    in_python(
         "values",
         120,
         "a value is the same in SQL and in the lake, and in a running query",
@@ -238,6 +245,13 @@ pub const DEEP: &[Phase] = &[
         "random migrations and kills under ottla capture",
         &[POSTGRES, PYTHON],
         operations::capture_deep,
+    ),
+    in_python(
+        "views",
+        900,
+        "TPC-H and generated queries as materialized views",
+        &[PYTHON],
+        operations::views_deep,
     ),
     in_python(
         "tiered",

@@ -12,7 +12,7 @@ use crate::{bench, dist, released, suites, system, tools};
 
 /// DuckDB's extensions are on PyPI only for an earlier version than the other tests have.
 const READERS: &str = "duckdb==1.5.5 duckdb-extension-avro==1.5.5 duckdb-extension-httpfs==1.5.5 \
-    duckdb-extension-iceberg==1.5.5 chdb==4.6.0";
+    duckdb-extension-iceberg==1.5.5 duckdb-extension-tpch==1.5.5 chdb==4.6.0";
 const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
 
 pub fn gate(given: &Given) -> Outcome {
@@ -49,6 +49,23 @@ pub fn capture(given: &Given) -> Outcome {
         )?,
         given.limit,
     )
+}
+
+pub fn views(given: &Given) -> Outcome {
+    run(unittest("env", "views")?, given.limit)
+}
+
+/// TPC-H on two servers, and then further generated views.
+pub fn views_deep(given: &Given) -> Outcome {
+    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
+    let mut test = unittest("env OTTLA_TEST_PATIENCE=300", "views_deep")?;
+    test.env("OTTLA_ENGINES", tools::folder());
+    run(test, given.limit)?;
+
+    let first = u64::from(given.seed as u32);
+    suites::suites(&["sql::scripts::views::a_view_equals"])
+        .env("OTTLA_SQL_SEEDS", format!("{first}..{}", first + 250))
+        .run(given)
 }
 
 /// Slots that expire, ten minutes of migrations, after which DuckDB reads the lake, and the
