@@ -94,7 +94,7 @@ try {
     await page.locator("#links").fill(lines.join("\n"));
     await page.locator("#check").click();
     const cells = "#results td:is(:first-child, :last-child)";
-    await page.waitForFunction(([cells, table]) => [...document.querySelectorAll(cells)].map((cell) => cell.textContent).join() === table, [cells, table]);
+    await page.waitForFunction((/** @type {string[]} */ [cells, table]) => [...document.querySelectorAll(cells)].map((cell) => cell.textContent).join() === table, [cells, table]);
     await page.locator("#csv").click({ trial: true });
   }
   assert.deepEqual(complaints, []);
