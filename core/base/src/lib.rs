@@ -4,6 +4,7 @@
 #![warn(unreachable_pub)]
 
 pub mod backoff;
+pub mod change_events;
 pub mod ids;
 pub mod registry_error;
 pub mod rng;

@@ -25,6 +25,10 @@ pub struct LogConfig {
     pub delete: bool,
     /// `cleanup.policy` contains `compact`.
     pub compact: bool,
+    /// `ottla.compact.changes`: compaction follows [`ottla_base::change_events`].
+    pub has_change_events: bool,
+    /// `ottla.log.cleaner.idle.enable`, a broker config.
+    pub cleans_when_idle: bool,
     /// `min.cleanable.dirty.ratio`.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`.
@@ -60,6 +64,8 @@ impl Default for LogConfig {
             retention_bytes: -1,
             delete: true,
             compact: false,
+            has_change_events: false,
+            cleans_when_idle: false,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -77,6 +77,8 @@ pub struct Log<S: LogStore> {
     pub(super) layout: u32,
     /// The offset below which the log is compacted; `None` before the first cleaning.
     pub(super) cleaned_up_to: Option<i64>,
+    /// The time at which the first tombstone of the compacted part expires.
+    pub(super) first_horizon_ms: i64,
     /// A repair has changed the compacted part, and a file says so until the next cleaning ends.
     pub(super) is_marked_dirty: bool,
     pub(super) last_flush: Instant,

@@ -43,6 +43,8 @@ pub struct Segment<F> {
     /// The wall-clock time of creation or opening. `segment.ms` counts from it if the first
     /// record's timestamp is unknown.
     created_ms: Timestamp,
+    /// The time of the first append, or of the opening if it had records by then.
+    filled_since_ms: Timestamp,
     /// Wall clock of the last append, or of opening.
     last_modified_ms: Timestamp,
     /// Largest timestamp of the first batch; `segment.ms` counts from it.
@@ -226,6 +228,7 @@ impl<F: Clone> Segment<F> {
             blocks: Vec::new(),
             bytes_since_last_index_entry: 0,
             created_ms: now_ms,
+            filled_since_ms: now_ms,
             last_modified_ms: now_ms,
             rolling_based_timestamp: None,
             damage: Vec::new(),
@@ -285,6 +288,11 @@ impl<F: Clone> Segment<F> {
         self.last_modified_ms = original.last_modified_ms;
     }
 
+    /// Returns the earliest time at which the segment is known to have had records.
+    pub(crate) fn written_since_ms(&self) -> Timestamp {
+        self.filled_since_ms.min(self.last_modified_ms)
+    }
+
     /// Tells whether the pending append must go into a new segment.
     pub(crate) fn should_roll(&self, config: &LogConfig, append: RollParams) -> bool {
         let waited = match self.rolling_based_timestamp {
@@ -317,6 +325,9 @@ impl<F: Clone> Segment<F> {
         self.offset_index.reserve(store)?;
         self.time_index.reserve(store)?;
         store.append(&self.log, parts)?;
+        if self.size == 0 {
+            self.filled_since_ms = now_ms;
+        }
         let mut position = self.size;
         for header in headers {
             let batch = BatchAt {

@@ -28,6 +28,8 @@ pub struct DeleteHorizon {
     pub new_ms: Option<i64>,
     /// The batch is a marker whose transaction has no records left: it gets a horizon too.
     pub is_marker_of_empty_transaction: bool,
+    /// See [`RecordView::is_tombstone`].
+    pub has_change_events: bool,
 }
 
 impl Batch {
@@ -48,7 +50,7 @@ impl Batch {
         for record in record_views(&body, header.records_count) {
             let record = record?;
             if keep(&record) {
-                has_tombstone |= record.value.is_none();
+                has_tombstone |= record.is_tombstone(horizon.has_change_events);
                 kept.push(record);
             } else {
                 is_whole = false;

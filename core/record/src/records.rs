@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_base::change_events::{CHANGE_HEADER, ChangeKind};
 
 use super::compression::{CompressionType, Compressors, DecompressError};
 use super::varint::Cursor;
@@ -137,6 +138,23 @@ impl<'a> RecordView<'a> {
             let length = cursor.length()?;
             Some((cursor.take(length)?, cursor.nullable_bytes()?))
         })
+    }
+
+    /// Returns the last value of the header `name`.
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        let named = self.headers().filter(|(key, _)| *key == name.as_bytes());
+        named.last()?.1
+    }
+
+    /// Returns the kind of the record as an event of a captured table.
+    pub fn change_kind(&self) -> ChangeKind<'a> {
+        self.header(CHANGE_HEADER)
+            .map_or(ChangeKind::Row, ChangeKind::parse)
+    }
+
+    /// Tells whether the record deletes its key. In a topic of change events, a delete event does.
+    pub fn is_tombstone(&self, has_change_events: bool) -> bool {
+        self.value.is_none() || has_change_events && self.change_kind() == ChangeKind::Delete
     }
 
     /// Returns the record's absolute offset, given its batch's header.

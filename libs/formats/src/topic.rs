@@ -16,6 +16,7 @@ mod text;
 use std::borrow::Cow;
 
 use bytes::Bytes;
+pub use ottla_base::change_events::TABLE_HEADER;
 
 pub use self::envelope::{Envelopes, is_envelope_row};
 pub use self::meaning::{Exact, Meaning, instant, is_unsigned, needs_schema, without_meanings};
@@ -32,9 +33,7 @@ use crate::{DataError, Schema, Value};
 
 pub type Headers = [(Bytes, Option<Bytes>)];
 
-/// The header that names the captured table of a change event, as `PREFIX.SCHEMA.TABLE`.
-pub const TABLE_HEADER: &str = "__ottla.table.v1";
-/// The header that marks a change event as a `TRUNCATE`, with the same value.
+/// The header that marks a change event as a `TRUNCATE`, with the value of [`TABLE_HEADER`].
 pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
 /// The parameter of a captured column's schema with `TABLE.COLUMN`, two numbers that a rename
 /// keeps.

@@ -378,6 +378,7 @@ fn resolve(settings: Vec<(String, Setting)>) -> Result<Resolved, String> {
     // The playground teaches Apache Kafka, and so has its defaults.
     let of_kafka = [
         ("ottla.log.sync", "none"),
+        ("ottla.log.cleaner.idle.enable", "false"),
         ("default.replication.factor", "1"),
         ("min.insync.replicas", "1"),
     ];

@@ -5,7 +5,7 @@ use ottla_base::time::Timestamp;
 
 use super::offset_map::OffsetMap;
 use super::transactions::{EndedTransaction, Transactions};
-use super::{CleaningStats, Removals};
+use super::{CleaningStats, Removals, changes};
 use crate::producer_state::{Marker, ProducerState};
 use crate::txn_index::AbortedTxn;
 use ottla_record::{
@@ -28,6 +28,9 @@ pub(super) struct Filter<'a> {
     pub first_uncleanable_offset: i64,
     pub removals: &'a mut Removals,
     pub keeps_retriable_batches: bool,
+    pub has_change_events: bool,
+    /// The earliest time at which a tombstone that was kept expires.
+    pub first_horizon_ms: &'a mut Timestamp,
 }
 
 /// The result of compacting one batch: what is left of it, and any entry that it needs in the new
@@ -93,8 +96,9 @@ impl Filter<'_> {
         }
 
         let horizon = DeleteHorizon {
-            new_ms: Some(self.now_ms.saturating_add(self.delete_retention_ms)),
+            new_ms: Some(self.new_horizon_ms()),
             is_marker_of_empty_transaction,
+            has_change_events: self.has_change_events,
         };
         let mut kept = 0_u64;
         let filtered = batch.filter(horizon, compressors, |record| {
@@ -125,17 +129,32 @@ impl Filter<'_> {
         if offset > self.map.latest_offset() {
             return true;
         }
-        let Some(key) = record.key else {
-            stats.records_without_key = stats.records_without_key.saturating_add(1);
-            return false;
-        };
 
-        let is_last = !self
-            .map
-            .is_replaced(offset)
-            .unwrap_or_else(|| self.map.get(key) > Some(offset));
-        let is_expired = record.value.is_none() && self.is_past_horizon(header.delete_horizon_ms());
-        is_last && !(is_expired && self.removals.may_remove_tombstone(offset))
+        let is_superseded = match record.key {
+            _ if self.has_change_events => changes::is_superseded(self.map, record, offset),
+            Some(key) => self
+                .map
+                .is_replaced(offset)
+                .unwrap_or_else(|| self.map.get(key) > Some(offset)),
+            None => {
+                stats.records_without_key = stats.records_without_key.saturating_add(1);
+                true
+            }
+        };
+        if is_superseded || !record.is_tombstone(self.has_change_events) {
+            return !is_superseded;
+        }
+
+        if self.is_past_horizon(header.delete_horizon_ms()) {
+            return !self.removals.may_remove_tombstone(offset);
+        }
+        let horizon_ms = header.delete_horizon_ms().unwrap_or(self.new_horizon_ms());
+        *self.first_horizon_ms = horizon_ms.min(*self.first_horizon_ms);
+        true
+    }
+
+    fn new_horizon_ms(&self) -> Timestamp {
+        self.now_ms.saturating_add(self.delete_retention_ms)
     }
 
     /// Tells whether a batch's delete horizon is set and has been reached, so that its tombstones

@@ -6,7 +6,7 @@ use super::filter::read_marker;
 use super::offset_map::OffsetMap;
 use super::reader::BatchReader;
 use super::transactions::Transactions;
-use super::{StepContext, corrupt_batch_error};
+use super::{StepContext, changes, corrupt_batch_error};
 use crate::error::LogError;
 use crate::file_names::{LOG_SUFFIX, with_offset};
 use crate::log::Log;
@@ -25,6 +25,7 @@ pub(super) struct Indexing {
     ahead: VecDeque<(i64, i64)>,
     reader: Option<BatchReader>,
     transactions: Transactions,
+    has_change_events: bool,
 }
 
 impl Indexing {
@@ -55,6 +56,7 @@ impl Indexing {
             ahead,
             reader: None,
             transactions,
+            has_change_events: log.config.has_change_events,
         })
     }
 
@@ -133,7 +135,12 @@ impl Indexing {
                     let record = record?;
                     let offset = record.offset(header);
                     if offset >= self.from {
-                        keys.extend(record.key.map(|key| (map.hash(key), offset)));
+                        let hash = if self.has_change_events {
+                            changes::identity(map, &record)
+                        } else {
+                            record.key.map(|key| map.hash(key))
+                        };
+                        keys.extend(hash.map(|hash| (hash, offset)));
                     }
                 }
 

@@ -13,9 +13,11 @@
 //! A cleaning never syncs and never waits. Its owner calls it step by step, performs the syncs that
 //! it asks for, and serves appends and reads in between. It may be dropped at any time.
 
+mod changes;
 mod choice;
 mod emptied;
 mod filter;
+mod idle;
 mod index;
 mod offset_map;
 mod reader;
@@ -34,6 +36,7 @@ use std::collections::VecDeque;
 
 pub use choice::LogToClean;
 use filter::Filter;
+pub(crate) use idle::FIRST_CLEANING_MS;
 use index::Indexing;
 pub use offset_map::ENTRY_BYTES;
 use offset_map::OffsetMap;
@@ -158,6 +161,8 @@ pub struct Cleaning<S: LogStore> {
     map: OffsetMap,
     phase: Phase<S::File>,
     stats: CleaningStats,
+    has_change_events: bool,
+    first_horizon_ms: Timestamp,
     /// A replicated log sets this before the first step, and reads it after the last.
     pub removals: Removals,
     /// Keeps the headers of all batches that a producer may still retry, and not only of its last.
@@ -210,6 +215,8 @@ impl<S: LogStore> Cleaning<S> {
                 first_dirty_offset: from,
                 ..CleaningStats::default()
             },
+            has_change_events: log.config.has_change_events,
+            first_horizon_ms: Timestamp::MAX,
             removals: Removals::UNLIMITED,
             keeps_retriable_batches: false,
         })
@@ -229,6 +236,7 @@ impl<S: LogStore> Cleaning<S> {
     ) -> Result<Step<S::File>, LogError> {
         if log.generation != self.generation
             || !log.config.compact
+            || log.config.has_change_events != self.has_change_events
             || !self.source_segments_exist(log)
         {
             self.abandon(store, log)?;
@@ -356,6 +364,7 @@ impl<S: LogStore> Cleaning<S> {
                     None => {
                         let Some(group) = ahead.pop_front() else {
                             log.cleaned_up_to = Some(self.stats.next_dirty_offset);
+                            log.first_horizon_ms = self.first_horizon_ms;
                             if std::mem::take(&mut log.is_marked_dirty) {
                                 log.remove_file(work.store, DIRTY_FILE)?;
                             }
@@ -373,6 +382,8 @@ impl<S: LogStore> Cleaning<S> {
                     first_uncleanable_offset: self.first_uncleanable_offset,
                     removals: &mut self.removals,
                     keeps_retriable_batches: self.keeps_retriable_batches,
+                    has_change_events: self.has_change_events,
+                    first_horizon_ms: &mut self.first_horizon_ms,
                 };
 
                 if rewrite.step(&mut work, log, filter, transactions, &mut self.stats)? {

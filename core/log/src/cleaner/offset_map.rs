@@ -137,7 +137,11 @@ impl OffsetMap {
 
     /// Returns the last offset of a key; `None` if the key is not in the map.
     pub(crate) fn get(&self, key: &[u8]) -> Option<i64> {
-        let [high, low] = self.hash(key);
+        self.last_offset(self.hash(key))
+    }
+
+    /// Is like [`OffsetMap::get`], for a key that is hashed already.
+    pub(crate) fn last_offset(&self, [high, low]: KeyHash) -> Option<i64> {
         let [.., found] = self
             .find_slot(high, low)
             .and_then(|index| self.slots.get(index))?;
@@ -162,6 +166,13 @@ impl OffsetMap {
         let mut hasher = self.hasher;
         hasher.write(key);
         let hash = hasher.finish128();
+        [hash.h1, hash.h2]
+    }
+
+    /// Hashes `part` so that it differs from all keys, and from the parts of other hashes.
+    pub(crate) fn hash_within(&self, [high, low]: KeyHash, part: &[u8]) -> KeyHash {
+        let (k0, k1) = self.hasher.keys();
+        let hash = SipHasher13::new_with_keys(k0 ^ high, k1 ^ low).hash(part);
         [hash.h1, hash.h2]
     }
 

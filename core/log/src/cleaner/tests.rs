@@ -12,8 +12,10 @@ use ottla_record::{
     BatchBuilder, BatchOptions, CompressionType, Compressors, EndTxnMarker, HeaderRef, Record,
 };
 
+mod changes;
 mod choice;
 mod crash;
+mod idle;
 mod model;
 mod older_files;
 mod rules;

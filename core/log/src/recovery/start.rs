@@ -201,6 +201,7 @@ impl<S: LogStore> Recovery<S> {
             generation: 0,
             layout: 0,
             cleaned_up_to: None,
+            first_horizon_ms: now.wall.saturating_add(crate::cleaner::FIRST_CLEANING_MS),
             is_marked_dirty: has_file(DIRTY_FILE),
             last_flush: now.monotonic,
             last_expiry: (now.wall, 0),

@@ -27,6 +27,9 @@ const JOURNALED_BYTES_MAX: u64 = 64 << 10;
 /// The pause after the disk has had no room for the file.
 const RETRY_MS: i64 = 600_000;
 
+/// The file is made anew after this time, since it has copies of records that may be deleted.
+pub(super) const JOURNAL_AGE_MS: i64 = 86_400_000;
+
 /// The tokens of the syncs. Those of segments follow.
 const COMMIT: u64 = 0;
 const GROWTH: u64 = 1;
@@ -38,6 +41,8 @@ pub enum JournalEvent<S: LogStore> {
     /// The sync with this token has ended.
     Synced(u64, SyncOutcome),
     UpkeepSynced(SyncOutcome),
+    /// The file is to be removed. The next request creates another.
+    Renew,
 }
 
 /// A shard's request to a log directory's journal, the shared file that makes many appends durable
@@ -65,6 +70,7 @@ pub struct Journal<S: LogStore> {
     /// Whether the file's creation, or a step of its growth, is being synced.
     is_growing: bool,
     maintenance: Maintenance,
+    renewal: Renewal,
     /// The segments that have entries in the current half.
     segments: BTreeMap<TopicIdPartition, S::File>,
     /// The segments with entries in the journal's other half, until they are synced.
@@ -102,6 +108,16 @@ enum Maintenance {
     Removing,
 }
 
+/// The stage of removing an old file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Renewal {
+    None,
+    /// It waits for the file's running syncs.
+    Due,
+    /// It takes the place of a commit.
+    Running,
+}
+
 impl<S: LogStore> Queue<S> {
     /// Takes the first request, whose token goes to those of the sync that will complete it.
     fn pop(&mut self, tokens: &mut Tokens) -> Option<Append<S>> {
@@ -137,6 +153,7 @@ impl<S: LogStore> Journal<S> {
             writer: None,
             is_growing: false,
             maintenance: Maintenance::Absent(Instant(0)),
+            renewal: Renewal::None,
             segments: BTreeMap::new(),
             older_segments: Vec::new(),
             queues: BTreeMap::new(),
@@ -162,6 +179,9 @@ impl<S: LogStore> Journal<S> {
                 self.request_sync(cx, COMMIT, vec![directory]);
             }
             JournalEvent::Synced(COMMIT, done) => {
+                if self.renewal == Renewal::Running {
+                    self.renewal = Renewal::None;
+                }
                 complete(cx, std::mem::take(&mut self.committing), &done);
             }
             JournalEvent::Synced(GROWTH, _) => {
@@ -174,16 +194,38 @@ impl<S: LogStore> Journal<S> {
                 }
             }
             JournalEvent::UpkeepSynced(_) => self.maintain(cx, Self::reclaim)?,
+            JournalEvent::Renew if self.writer.is_some() => self.renewal = Renewal::Due,
+            JournalEvent::Renew => {}
+        }
+        if self.failure.is_some() {
+            return Ok(());
         }
 
-        if self.failure.is_some() || self.queues.is_empty() {
+        let is_at_rest =
+            self.committing.is_empty() && !self.is_growing && self.maintenance == Maintenance::Done;
+        if self.renewal == Renewal::Due && is_at_rest {
+            self.renewal = Renewal::Running;
+            self.writer = None;
+            let segments = self.begin_removal();
+            self.request_sync(cx, COMMIT, segments);
+        }
+
+        if self.queues.is_empty() {
             return Ok(());
         }
         self.sync_large_queues(cx);
-        if self.committing.is_empty() {
+        if self.committing.is_empty() && self.renewal != Renewal::Running {
             self.commit(cx)?;
         }
         Ok(())
+    }
+
+    /// Returns the segments that have to be synced before the file is removed.
+    fn begin_removal(&mut self) -> Vec<SyncTarget<S>> {
+        self.maintenance = Maintenance::Removing;
+        let segments = std::mem::take(&mut self.segments).into_values();
+        let segments = segments.chain(self.older_segments.drain(..));
+        segments.map(SyncTarget::File).collect()
     }
 
     fn queue(&mut self, request: JournalRequest<S>) {
@@ -283,11 +325,7 @@ impl<S: LogStore> Journal<S> {
             };
         }
         if self.maintenance == Maintenance::Full {
-            let segments = std::mem::take(&mut self.segments)
-                .into_values()
-                .chain(self.older_segments.drain(..));
-            targets.extend(segments.map(SyncTarget::File));
-            self.maintenance = Maintenance::Removing;
+            targets.extend(self.begin_removal());
         }
         self.request_sync(cx, COMMIT, targets);
         Ok(())
@@ -421,15 +459,19 @@ impl<S: LogStore> Journal<S> {
         Ok(())
     }
 
-    /// Deletes the journal because the disk is full, and logs a warning. Segments are synced
-    /// individually until the journal is recreated, which is tried after `RETRY_MS`.
+    /// Deletes the file. If the disk is full, segments are synced individually until it is
+    /// recreated, which is tried after `RETRY_MS`.
     fn remove(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
-        self.maintenance = Maintenance::Absent(cx.now.monotonic.plus_ms(RETRY_MS));
-        let sentence = format!(
-            "{} has no room for its journal, so each segment is synced by itself",
-            self.dir
-        );
-        cx.effects.push(Effect::Warn(sentence));
+        if self.renewal == Renewal::Running {
+            self.maintenance = Maintenance::Absent(cx.now.monotonic);
+        } else {
+            self.maintenance = Maintenance::Absent(cx.now.monotonic.plus_ms(RETRY_MS));
+            let sentence = format!(
+                "{} has no room for its journal, so each segment is synced by itself",
+                self.dir
+            );
+            cx.effects.push(Effect::Warn(sentence));
+        }
         log_dirs::remove_journal(cx.store, &self.dir)
     }
 

@@ -56,7 +56,7 @@ use super::coordinators::{
     Coordinators, GroupCoordinators, PartitionCoordinator, PartitionCoordinators,
 };
 use super::due::PartitionDeadlines;
-use super::journal::JournalRequest;
+use super::journal::{JOURNAL_AGE_MS, JournalRequest};
 use super::openings::OpeningPartitions;
 use super::watches::Watches;
 use super::{Message, ShardEvent};
@@ -187,11 +187,12 @@ enum SyncPurpose {
     Moved(TopicIdPartition),
 }
 
-/// The times of the next retention check and the next checkpoint.
+/// The times of the next retention check, checkpoint and renewal of the journals.
 #[derive(Clone, Copy, Debug)]
 struct PeriodicTasks {
     retention: Instant,
     checkpoint: Instant,
+    journals: Instant,
 }
 
 impl<S: LogStore> Shard<S> {
@@ -208,6 +209,7 @@ impl<S: LogStore> Shard<S> {
         let periodic = PeriodicTasks {
             retention: now.plus_ms(config.log_initial_task_delay_ms),
             checkpoint: now.plus_ms(config.replica_high_watermark_checkpoint_interval_ms),
+            journals: now.plus_ms(JOURNAL_AGE_MS),
         };
         let replicas = ReplicationState::new(config.node_id, id.0);
         let published = Published::first(MetadataImage::default(), -1, -1, 0);
@@ -339,10 +341,10 @@ impl<S: LogStore> Shard<S> {
             self.periodic.retention = now.plus_ms(self.config.log_retention_check_interval_ms);
             let mut shortened = Vec::new();
             for (id, partition) in &mut self.partitions {
-                let before = partition.log_start_offset();
+                let before = partition.segment_bounds();
                 partition.retain(cx);
                 self.due.set(*id, partition.deadline());
-                if partition.log_start_offset() != before {
+                if partition.segment_bounds() != before {
                     shortened.push(*id);
                 }
             }
@@ -351,6 +353,7 @@ impl<S: LogStore> Shard<S> {
                 self.flush(cx, id);
                 self.mark_changed(id);
             }
+            self.renew_old_journals(cx);
         }
 
         for id in self.due.by(now) {

@@ -91,6 +91,7 @@ config_struct! {
         ottla_https_listeners: Vec<String> = "ottla.https.listeners",
         ottla_client_telemetry_enable: bool = "ottla.client.telemetry.enable",
         ottla_broker_fast_fencing_enable: bool = "ottla.broker.fast.fencing.enable",
+        ottla_log_cleaner_idle_enable: bool = "ottla.log.cleaner.idle.enable",
         ottla_log_flush_idle_ms: i64 = "ottla.log.flush.idle.ms",
         ottla_log_stall_timeout_ms: i64 = "ottla.log.stall.timeout.ms",
         ottla_log_journal_bytes: i64 = "ottla.log.journal.bytes",

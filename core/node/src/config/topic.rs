@@ -1,5 +1,7 @@
 //! A topic's effective configuration: its own settings over the broker's over Kafka's defaults.
 
+use ottla_base::change_events;
+
 use super::broker::BrokerConfig;
 use super::fields::{FromValue, config_struct};
 use super::key::Scope;
@@ -53,6 +55,8 @@ config_struct! {
     derived {
         /// `ottla.retention.from.write`
         retains_from_write: bool = false,
+        /// `ottla.compact.changes`, unless the topic is tiered.
+        has_change_events: bool = false,
     }
 }
 
@@ -74,9 +78,15 @@ impl TopicConfig {
         if let Some(bytes) = internal_segment_bytes(&overrides) {
             config.segment_bytes = bytes;
         }
-        config.retains_from_write = overrides.iter().any(|(name, value)| {
-            *name == "ottla.retention.from.write" && value.trim().eq_ignore_ascii_case("true")
-        });
+        let is_set = |key: &str| {
+            let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
+            overrides
+                .iter()
+                .any(|(name, value)| *name == key && is_true(value))
+        };
+        config.retains_from_write = is_set("ottla.retention.from.write");
+        config.has_change_events =
+            is_set(change_events::TOPIC_KEY) && !config.remote_storage_enable;
         config
     }
 
@@ -85,10 +95,14 @@ impl TopicConfig {
         TopicConfig::from_values(settings, topic_default)
     }
 
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.cleanup_policy.compact || self.has_change_events
+    }
+
     /// Returns the age at which the active segment rolls, in ms. For a compacted topic
     /// `max.compaction.lag.ms` bounds it.
     pub(crate) fn segment_ms_max(&self) -> i64 {
-        if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
+        if self.is_compacted() && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)
         } else {
             self.segment_ms

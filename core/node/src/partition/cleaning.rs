@@ -21,7 +21,7 @@ pub enum NotCleaned {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Tells whether `cleanup.policy` contains `compact`.
+    /// Tells whether the log is compacted, by `cleanup.policy` or as change events.
     pub fn is_compacted(&self) -> bool {
         self.log.config().compact
     }
@@ -53,8 +53,10 @@ impl<S: LogStore> Partition<S> {
             .to_clean(cx.store, cx.now.wall, self.log.recovery_point())
         {
             Ok(to_clean) => {
-                let is_due = to_clean.is_due(self.log.config().min_cleanable_dirty_ratio);
-                Ok((is_due || self.may_remove_retained_tombstones()).then_some(to_clean))
+                let is_due = to_clean.is_due(self.log.config().min_cleanable_dirty_ratio)
+                    || self.log.has_expired_tombstones(cx.now.wall)
+                    || self.may_remove_retained_tombstones();
+                Ok(is_due.then_some(to_clean))
             }
             Err(error) => Err(self.handle_cleaning_error(cx, &error)),
         }

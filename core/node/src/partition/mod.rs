@@ -453,6 +453,15 @@ impl<S: LogStore> Partition<S> {
         });
     }
 
+    /// Returns the log start offset and the active segment's base offset, which retention moves.
+    pub(crate) fn segment_bounds(&self) -> (i64, Option<i64>) {
+        let active = self.log.segments().last();
+        (
+            self.log_start_offset(),
+            active.map(|active| active.base_offset),
+        )
+    }
+
     /// Deletes segments past retention, and expires idle producers. Leaves the segments of a
     /// compacted log to the cleaner, which may be working on them.
     pub fn retain(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
@@ -464,6 +473,12 @@ impl<S: LogStore> Partition<S> {
         self.log.remove_expired_producers(cx.now.wall);
         if !self.is_compacted() {
             self.delete_old_segments(cx);
+        }
+
+        if self.has_room
+            && let Err(error) = self.log.roll_for_deadline(cx.store, cx.now)
+        {
+            self.handle_log_failure(cx, &error);
         }
 
         if self.log.is_tiered()
@@ -813,7 +828,9 @@ fn log_config(
         retains_from_write: config.retains_from_write,
         retention_bytes: config.retention_bytes,
         delete: config.cleanup_policy.delete,
-        compact: config.cleanup_policy.compact,
+        compact: config.is_compacted(),
+        has_change_events: config.has_change_events,
+        cleans_when_idle: broker.ottla_log_cleaner_idle_enable,
         min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
         min_compaction_lag_ms: config.min_compaction_lag_ms,
         max_compaction_lag_ms: config.max_compaction_lag_ms,

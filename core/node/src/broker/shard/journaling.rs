@@ -6,7 +6,7 @@ use ottla_log::journal::Append;
 
 use super::{Shard, SyncPurpose};
 use crate::broker::Message;
-use crate::broker::journal::{JournalEvent, JournalRequest};
+use crate::broker::journal::{JOURNAL_AGE_MS, JournalEvent, JournalRequest};
 use crate::machine::Cx;
 use crate::partition::Partition;
 
@@ -30,6 +30,18 @@ impl<S: LogStore> Shard<S> {
                 shard: self.id,
                 token,
             });
+    }
+
+    /// Has the node's journals renewed when that is due. The first shard does it for all.
+    pub(super) fn renew_old_journals(&mut self, cx: &mut Cx<'_, S>) {
+        if self.id.0 != 0 || self.periodic.journals > cx.now.monotonic {
+            return;
+        }
+        self.periodic.journals = cx.now.monotonic.plus_ms(JOURNAL_AGE_MS);
+        for (log_dir, _) in (0..).map(LogDirId).zip(&self.config.log_dirs) {
+            cx.effects
+                .tell(Message::Journal(log_dir, JournalEvent::Renew));
+        }
     }
 
     /// Sends the journal requests that were queued while handling the current event. They go

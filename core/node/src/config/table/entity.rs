@@ -156,6 +156,9 @@ keys! { TOPIC_KEYS: Topic, internal = false;
 keys! { TOPIC_INTERNAL_KEYS: Topic, internal = true;
     /// Segment size without its usual lower bound, for tests.
     "internal.segment.bytes" Int = null, Any, Medium, Entity, Honoured;
+    /// Whether the topic has the events of a captured table, and is compacted so that all its rows
+    /// stay. Connect sets it.
+    "ottla.compact.changes" Boolean = null, Any, Low, Entity, Honoured;
     /// Whether `retention.ms` counts from when records were written, instead of from their
     /// timestamps. SQL sets it for its results.
     "ottla.retention.from.write" Boolean = null, Any, Low, Entity, Honoured;

@@ -44,6 +44,9 @@ keys! { KEYS: Broker, internal = false;
     "ottla.lag.webhook.threshold" String = "WARN", OneOf(&["WARN", "ERR"]), Low, ReadOnly, Honoured;
     /// A URL that gets a JSON POST when an incident opens and when it closes.
     "ottla.lag.webhook.url" Password = null, Any, Low, ReadOnly, Honoured;
+    /// Whether `max.compaction.lag.ms` also holds for a partition that gets no more records. In
+    /// Apache Kafka it does not.
+    "ottla.log.cleaner.idle.enable" Boolean = "true", Any, Low, ReadOnly, Honoured;
     /// How long a partition is idle before it is synced to disk. A synced partition needs no
     /// recovery after a crash.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
