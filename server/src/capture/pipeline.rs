@@ -281,9 +281,6 @@ impl Pipeline {
             ("schema.exclude.list", "_ottla"),
             ("topic.creation.default.partitions", "1"),
             ("topic.creation.default.replication.factor", "-1"),
-            ("topic.creation.default.cleanup.policy", "delete"),
-            // SQL reads the tables from their topics.
-            ("topic.creation.default.retention.ms", "-1"),
             ("topic.creation.default.max.message.bytes", RECORD_BYTES_MAX),
             ("producer.override.max.request.size", RECORD_BYTES_MAX),
             // Every record repeats its schema.

@@ -1,5 +1,6 @@
 //! The creation of topics: internal ones, dead letter queues, and those of sources (KIP-158).
 
+use ottla_base::change_events;
 use ottla_base::time::Instant;
 use ottla_client::Destination;
 use ottla_client::admin::{AdminLoop, Call};
@@ -85,12 +86,29 @@ impl NewTopic {
         }
     }
 
-    /// Keeps the topic's records however old they are, unless its settings say when they go.
-    pub(crate) fn keep_records(&mut self) {
+    /// Keeps all rows of the captured table whose events the topic has, and each event for a week,
+    /// unless its settings say when records go.
+    pub(crate) fn keep_rows(&mut self) {
         let is_chosen = |key: &String| key.starts_with("retention.") || key == "cleanup.policy";
-        if !self.configs.keys().any(is_chosen) {
-            self.configs
-                .insert("retention.ms".to_owned(), "-1".to_owned());
+        if self.configs.keys().any(is_chosen) {
+            return;
+        }
+
+        let has_lag = self.configs.keys().any(|key| key.contains("compaction"));
+        let lags = [
+            ("min.compaction.lag.ms", "604800000"),
+            ("max.compaction.lag.ms", "1209600000"),
+        ];
+        let settings = [
+            ("cleanup.policy", "delete"),
+            ("retention.ms", "-1"),
+            (change_events::TOPIC_KEY, "true"),
+        ];
+        for (key, value) in settings
+            .into_iter()
+            .chain(lags.into_iter().filter(|_| !has_lag))
+        {
+            self.configs.insert(key.to_owned(), value.to_owned());
         }
     }
 
@@ -250,6 +268,11 @@ impl TopicCreation {
                 } else {
                     Ok(None)
                 }
+            }
+            // Apache Kafka cannot compact change events, and keeps them all.
+            ErrorCode::InvalidConfig if configs.contains_key(change_events::TOPIC_KEY) => {
+                self.topic.configs.remove(change_events::TOPIC_KEY);
+                Ok(Some(Step::Create { brokers }))
             }
             ErrorCode::InvalidPartitions
             | ErrorCode::InvalidConfig

@@ -5,6 +5,7 @@
 //! a checkpoint holds the time at which its offset was last the end, and a reader that stays asks
 //! for the end again well before that time is too old.
 
+use ottla_base::change_events;
 use ottla_base::ids::TopicPartition;
 use ottla_client::Destination;
 use ottla_protocol::ErrorCode;
@@ -136,7 +137,9 @@ impl TombstoneRetention {
             resources: vec![DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
                 resource_name: partition.topic.clone(),
-                configuration_keys: Some(vec![CLEANUP_POLICY.into(), DELETE_RETENTION.into()]),
+                configuration_keys: Some(Vec::from(
+                    [CLEANUP_POLICY, DELETE_RETENTION, change_events::TOPIC_KEY].map(Into::into),
+                )),
             }],
             ..Default::default()
         };
@@ -151,8 +154,9 @@ impl TombstoneRetention {
             let config = result.configs.iter().find(|config| config.name == key)?;
             config.value.as_deref()
         };
+        let has_change_events = value(change_events::TOPIC_KEY) == Some("true");
         let retention_ms = match value(CLEANUP_POLICY) {
-            Some(policy) if !policy.contains("compact") => u64::MAX,
+            Some(policy) if !policy.contains("compact") && !has_change_events => u64::MAX,
             _ => value(DELETE_RETENTION)
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(DELETE_RETENTION_MS_DEFAULT),

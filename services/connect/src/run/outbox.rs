@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::change_events::{CHANGE_HEADER, ChangeKind, TABLE_HEADER};
 use ottla_base::time::{Instant, Now};
 use ottla_client::admin::AdminLoop;
 use ottla_client::producer::{BatchDelivery, BorrowedRecord};
 use ottla_client::{Producer, RecordId};
 use ottla_connect_api::host::{ProducedRecord, SourceBatch};
 use ottla_connect_api::{Boundary, Properties, Result, SourceOffset, Written};
-use ottla_formats::topic::TABLE_HEADER;
 use ottla_protocol::Str;
 
 use super::RunContext;
@@ -361,7 +361,7 @@ impl TopicCreator {
                         None => NewTopic::with_defaults(topic),
                     };
                     if is_of_table(record) {
-                        new.keep_records();
+                        new.keep_rows();
                     }
                     TopicCreation::new(new)
                 });
@@ -382,10 +382,15 @@ impl TopicCreator {
 
 /// Tells whether the record is a change of a captured table, in that table's own topic.
 fn is_of_table(record: &ProducedRecord) -> bool {
-    let mut headers = record.headers.iter();
-    headers.any(|(key, table)| {
-        key == TABLE_HEADER && table.as_deref() == Some(record.topic.as_bytes())
-    })
+    let header = |name: &str| record.headers.iter().find(|(key, _)| key == name);
+    match header(TABLE_HEADER) {
+        Some((_, table)) => table.as_deref() == Some(record.topic.as_bytes()),
+        // An exact copy names no table, and begins with a mark.
+        None => header(CHANGE_HEADER).is_some_and(|(_, kind)| {
+            let kind = ChangeKind::parse(kind.as_deref().unwrap_or_default());
+            matches!(kind, ChangeKind::Restart | ChangeKind::Mark)
+        }),
+    }
 }
 
 fn has_same_topic(one: &ProducedRecord, other: &ProducedRecord) -> bool {

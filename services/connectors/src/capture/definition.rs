@@ -308,7 +308,7 @@ fn filter_keys() -> [ConfigKey; 10] {
 
 /// Defines the settings for reading a table's existing rows. They include `ottla.exact.copies`,
 /// which has a table read again after a migration that may have changed its values.
-fn snapshot_keys() -> [ConfigKey; 7] {
+fn snapshot_keys() -> [ConfigKey; 8] {
     [
         ConfigKey::string(super::exact::ID_KEY)
             .default("")
@@ -325,6 +325,10 @@ fn snapshot_keys() -> [ConfigKey; 7] {
             "Whether exact copies set REPLICA IDENTITY FULL on the tables that have no key.",
         )
         .low(),
+        ConfigKey::long(super::exact::RECOPY_KEY)
+            .default(604_800_000_i64)
+            .low()
+            .doc("How long after losing a row a table without a key is copied again; -1 for never."),
         choice(
             "snapshot.mode",
             &["initial", "always", "initial_only", "no_data", "never", "when_needed", "exported"],

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_base::change_events::{CHANGE_HEADER, ChangeKind};
 use ottla_connect_api::host::{TABLE_HEADER, TRUNCATE_HEADER};
 use ottla_connect_api::{Error, Header, Record, Result};
 use ottla_formats::{Schema, SchemaAndValue, Value, java};
@@ -195,6 +196,7 @@ impl Events {
             })
         };
 
+        let count = self.records.len();
         match old_key.filter(|old_key| old_key.value != key.value) {
             Some(old_key) => {
                 let to_new = header("__debezium.newkey", &key);
@@ -205,6 +207,16 @@ impl Events {
             }
             None if self.skips_unchanged && before == after => {}
             None => self.emit_change(table, key, [before, after], "u", None),
+        }
+
+        let lacked = table.unchanged_columns(new);
+        if !lacked.is_empty()
+            && let Some(event) = self.records[count..].last_mut()
+            && event.value.get("after").is_some_and(|row| !row.is_null())
+        {
+            event
+                .headers
+                .push(change_header(ChangeKind::Partial(&lacked.join(","))));
         }
         Ok(())
     }
@@ -310,6 +322,13 @@ impl Events {
             .into_iter()
             .chain(self.headers.iter().cloned())
             .collect();
+        match operation {
+            "t" => record.headers.push(change_header(ChangeKind::Truncate)),
+            "d" if !self.writes_tombstones => {
+                record.headers.push(change_header(ChangeKind::Delete))
+            }
+            _ => {}
+        }
         // A copy has to know which rows a TRUNCATE removes, whatever transforms have done to them.
         if !self.skips("t") {
             record.headers.push(table_header(TABLE_HEADER, table));
@@ -485,6 +504,14 @@ impl Events {
             origin.into(),
             origin_lsn.into(),
         ])
+    }
+}
+
+/// Builds the header that tells the brokers how to compact an event.
+pub(super) fn change_header(kind: ChangeKind<'_>) -> Header {
+    Header {
+        key: CHANGE_HEADER.to_owned(),
+        data: SchemaAndValue::new(Schema::string(), kind.to_text()),
     }
 }
 

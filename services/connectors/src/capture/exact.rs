@@ -58,6 +58,7 @@ use crate::postgres::Connection;
 pub(crate) const KEY: &str = "ottla.exact.copies";
 pub(crate) const ID_KEY: &str = "ottla.exact.copies.id";
 pub(crate) const KEYLESS_KEY: &str = "ottla.exact.copies.full.without.key";
+pub(crate) const RECOPY_KEY: &str = "ottla.exact.copies.keyless.recopy.ms";
 /// The field of the offset that has the [`Stored`] state as JSON.
 pub(super) const OFFSET_FIELD: &str = "ottla_copies_v1";
 const RETRY: Backoff = Backoff::from_ms(500, 300_000);
@@ -140,6 +141,10 @@ struct Entry {
     /// The number of the topic's last event.
     #[serde(default)]
     last_number: i64,
+    /// When a table without a key first lost a row after its last copy. Only another copy lets
+    /// compaction remove such a row from the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_deletion_ms: Option<i64>,
 }
 
 /// The retry state of a table whose copy has failed or could not start: its failure count and the
@@ -420,6 +425,7 @@ impl ExactCopies {
 
             let is_ready = obstacle.is_none() && publishing::is_published(&table);
             if !is_ready
+                || self.has_old_deletions(&topic, settings)
                 || !self.try_adopt_structure(
                     &topic,
                     &table,
@@ -455,6 +461,14 @@ impl ExactCopies {
         }
         self.schedule = Schedule::after(started);
         Ok(())
+    }
+
+    /// Tells whether a table without a key is due to be copied for the rows that it has lost.
+    fn has_old_deletions(&self, topic: &str, settings: &Settings) -> bool {
+        let age_ms_max = settings.config.long(RECOPY_KEY);
+        let entry = self.stored.tables.get(topic);
+        let since_ms = entry.and_then(|entry| entry.first_deletion_ms);
+        age_ms_max >= 0 && since_ms.is_some_and(|ms| now_nanos() / 1_000_000 - ms > age_ms_max)
     }
 
     /// Returns a status message if a table's snapshot is waiting for an open transaction in the
@@ -638,6 +652,7 @@ impl ExactCopies {
         entry.references = copy.table.references.digest();
         entry.shape = Some(Shape::new(&structure));
         entry.earlier = None;
+        entry.first_deletion_ms = None;
         entry.record_key = Some(copy.table.record_key.clone());
 
         // Counting from the clock keeps a copy from reusing the numbers of an interrupted one.
@@ -727,6 +742,15 @@ impl ExactCopies {
         let Some(table) = self.table_for_change(leaf) else {
             return Ok(());
         };
+        if table.key.is_empty()
+            && operation != "c"
+            && let Some(entry) = self.stored.tables.get_mut(&*table.topic)
+        {
+            entry
+                .first_deletion_ms
+                .get_or_insert_with(|| now_nanos() / 1_000_000);
+        }
+
         let mut emitted = self.try_emit(&table, leaf, operation, rows, parts);
         if matches!(emitted, Ok(false))
             && let Some(migrated) = self.follow_migration(&table, parts)?

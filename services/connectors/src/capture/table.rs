@@ -228,6 +228,13 @@ impl Table {
         })
     }
 
+    /// Returns the names of the columns whose large values an update has left out.
+    pub(super) fn unchanged_columns(&self, tuple: &[Datum<'_>]) -> Vec<&str> {
+        let indexes = self.value.iter().map(|column| column.index);
+        let unchanged = indexes.filter(|index| tuple.get(*index) == Some(&Datum::Unchanged));
+        Vec::from_iter(unchanged.map(|index| &*self.relation.columns[index].name))
+    }
+
     /// Tells whether to query PostgreSQL for the large unchanged (TOAST) values that it omitted
     /// from this row. A placeholder normally stands in for them. That fails for a key column, and
     /// for a type with no placeholder that consumers recognise.

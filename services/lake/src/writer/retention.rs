@@ -1,5 +1,6 @@
 //! Whether a topic may have lost records or tombstones that a table of current rows has not read.
 
+use ottla_base::change_events;
 use ottla_kafka::Admin;
 use ottla_kafka::admin::ConfigResource;
 
@@ -47,9 +48,10 @@ impl Retention {
         let record_ms = value("retention.ms")
             .and_then(|ms| ms.parse().ok())
             .filter(|ms| *ms >= 0);
+        let is_compacted = has_policy("compact") || value(change_events::TOPIC_KEY) == Some("true");
         Self {
             record_ms: has_policy("delete").then_some(record_ms.unwrap_or(i64::MAX)),
-            tombstone_ms: has_policy("compact").then_some(tombstone_ms),
+            tombstone_ms: is_compacted.then_some(tombstone_ms),
         }
     }
 

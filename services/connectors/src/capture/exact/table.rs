@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::change_events::ChangeKind;
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::Record;
 use ottla_formats::topic::{COLUMN_ID, IS_TIME, ROW_DIGEST};
@@ -653,6 +654,14 @@ impl ExactTable {
         } else {
             [Value::Null, value]
         };
+        let kind = match (details.mark, operation) {
+            (Some(_), "t") => ChangeKind::Restart,
+            (Some(_), _) => ChangeKind::Mark,
+            (None, "t") => ChangeKind::Truncate,
+            _ if self.key.is_empty() => ChangeKind::Keyless,
+            (None, "d") => ChangeKind::Delete,
+            (None, _) => ChangeKind::Row,
+        };
         let names = self.names.each_ref().map(|name| name.as_str().into());
         let mut envelope = events.envelope_fields(&names, rows, operation);
         details.capture_id.clone_from(&self.capture_id);
@@ -661,6 +670,9 @@ impl ExactTable {
         let value = SchemaAndValue::new(self.envelope.clone(), Value::Struct(envelope));
         let mut record = Record::new(self.topic.clone(), value).with_key(key);
         record.partition = Some(0);
+        if kind != ChangeKind::Row {
+            record.headers.push(events::change_header(kind));
+        }
         events.records.push(record);
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::change_events::CHANGE_HEADER;
 use ottla_connect_api::Record;
 use ottla_connect_api::host::{TABLE_HEADER, TRUNCATE_HEADER};
 use ottla_connect_api::testing::SourceHarness;
@@ -80,7 +81,9 @@ impl Capture for Ottla {
             };
             let headers = headers
                 .iter()
-                .filter(|header| ![TABLE_HEADER, TRUNCATE_HEADER].contains(&&*header.key))
+                .filter(|header| {
+                    ![CHANGE_HEADER, TABLE_HEADER, TRUNCATE_HEADER].contains(&&*header.key)
+                })
                 .map(|header| (header.key.clone(), text(&header.data)));
             self.events
                 .entry(topic.to_string())
