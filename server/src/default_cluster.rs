@@ -75,11 +75,15 @@ pub(crate) fn with_default_cluster_arguments(
         .concat(),
         ("demo" | "capture", _) => with_default_url("ottla.console.url", "--url=", arguments)?,
         ("ksql", _) => with_default_url("ottla.sql.url", "", arguments)?,
-        ("lake", [verb, rest @ ..]) if ["add", "list", "remove"].contains(&verb.as_str()) => [
-            vec![verb.clone()],
-            with_default_url("ottla.lake.url", "--url=", rest)?,
-        ]
-        .concat(),
+        ("lake", [verb, rest @ ..])
+            if ["add", "list", "delete", "remove"].contains(&verb.as_str()) =>
+        {
+            [
+                vec![verb.clone()],
+                with_default_url("ottla.lake.url", "--url=", rest)?,
+            ]
+            .concat()
+        }
         _ => arguments.to_vec(),
     })
 }

@@ -1,4 +1,4 @@
-//! `ottla lake add`, `list` and `remove`, which ask a running lake.
+//! `ottla lake add`, `list`, `delete` and `remove`, which ask a running lake.
 
 mod engines;
 
@@ -85,6 +85,16 @@ struct Remove {
     purge: bool,
 }
 
+#[derive(Parser)]
+struct Delete {
+    #[command(flatten)]
+    connection: Connection,
+    #[arg(allow_hyphen_values = true, value_parser = topic_name)]
+    table: String,
+    #[arg(long = "where", allow_hyphen_values = true)]
+    condition: String,
+}
+
 #[derive(Args)]
 struct Connection {
     #[arg(long, default_value = "http://localhost:8181")]
@@ -97,7 +107,7 @@ struct Connection {
     output: String,
 }
 
-/// The HTTP client with which `ottla lake add`, `list` and `remove` call a running lake service.
+/// The HTTP client with which the commands call a running lake service.
 struct Client {
     endpoint: Endpoint,
     authorization: Option<String>,
@@ -106,7 +116,7 @@ struct Client {
     keys: Keys,
 }
 
-/// Runs `lake add`, `lake list` or `lake remove`. Returns `None` for any other arguments, which are
+/// Runs `lake add`, `list`, `delete` or `remove`. Returns `None` for any other arguments, which are
 /// meant for the lake server.
 pub(crate) fn run(arguments: &[String]) -> Option<Result<(), String>> {
     let (command, rest) = arguments.split_first()?;
@@ -114,6 +124,9 @@ pub(crate) fn run(arguments: &[String]) -> Option<Result<(), String>> {
         "add" => options::parse("lake add", rest).and_then(add),
         "list" => options::parse("lake list", rest)
             .and_then(|List { connection, json }| wait(Client::new(connection)?.list(json))),
+        "delete" => options::parse("lake delete", rest).and_then(|options: Delete| {
+            wait(Client::new(options.connection)?.delete(&options.table, &options.condition))
+        }),
         "remove" => options::parse("lake remove", rest).and_then(|options: Remove| {
             wait(Client::new(options.connection)?.remove(&options.topic, options.purge))
         }),
@@ -215,11 +228,6 @@ impl Client {
         let body = json!({"topic": topic, "settings": settings}).to_string();
         let mut table = self.call(Method::POST, "/tables", body).await?;
         let name = text(&table["table"]);
-        let draw = |line: &str| {
-            _ = stderr()
-                .is_terminal()
-                .then(|| write!(stderr(), "\r\x1b[K{line}"));
-        };
         while waits && ["starting", "catching_up"].contains(&&*text(&table["state"])) {
             draw(&format!("{name} is catching up: {}", percent(&table)));
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -279,6 +287,36 @@ impl Client {
         )
     }
 
+    /// Has the rows deleted for which `condition` holds, and returns the text to print.
+    async fn delete(&self, table: &str, condition: &str) -> Result<String, String> {
+        let path = format!("/tables/{table}/deletions");
+        let body = json!({"where": condition}).to_string();
+        let mut job = self.call(Method::POST, &path, body).await?;
+        let name = text(&job["table"]);
+        while job["state"] == "running" {
+            draw(&format!("Deleting rows of {name}: {}", percent(&job)));
+            let path = format!("{path}/{}", text(&job["id"]));
+            job = self.call(Method::GET, &path, String::new()).await?;
+        }
+
+        draw("");
+        let rows = pluralize(&job["rows"], "row");
+        if job["state"] != "done" {
+            return Err(format!(
+                "{}; {rows} of {name} had been deleted",
+                text(&job["error"])
+            ));
+        }
+        Ok(match &*text(&job["writer"]) {
+            _ if self.prints_json => escape(&job.to_string()).into_owned(),
+            state @ ("waiting" | "stopped" | "removed") => format!(
+                "Deleted {rows} of {name}. Its writer is {state}, so run this again after \
+                 snapshot.retention.ms, to delete the earlier snapshots' files."
+            ),
+            _ => format!("Deleted {rows} of {name}."),
+        })
+    }
+
     /// Asks the lake service to stop writing a topic's table, and with `purges` also to delete the
     /// table. Returns the response as text to print.
     async fn remove(&self, topic: &str, purges: bool) -> Result<String, String> {
@@ -294,6 +332,13 @@ impl Client {
         } else {
             text(&answer["message"])
         })
+    }
+}
+
+/// Replaces the terminal's line of progress.
+fn draw(line: &str) {
+    if stderr().is_terminal() {
+        _ = write!(stderr(), "\r\x1b[K{line}");
     }
 }
 

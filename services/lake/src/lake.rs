@@ -1,5 +1,7 @@
 //! One instance of the lake: its parts, and the adding and removing of tables.
 
+mod deletion;
+
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,6 +48,28 @@ pub(crate) struct TopicOffsets {
     pub(crate) starts: Vec<i64>,
     /// The last stable offset of each partition.
     pub(crate) ends: Vec<i64>,
+}
+
+impl TopicOffsets {
+    /// Counts the offsets, over all partitions, that the topic's table does not have yet.
+    pub(crate) fn lag(&self, status: &Status) -> i64 {
+        self.distance_to_end(if status.topic_id == self.id {
+            &status.offsets
+        } else {
+            &[]
+        })
+    }
+
+    /// Returns the total lag of `offsets`, one per partition. An offset that is missing or below
+    /// the log start offset counts as the log start offset.
+    pub(crate) fn distance_to_end(&self, offsets: &[i64]) -> i64 {
+        let partitions = self.starts.iter().zip(&self.ends).enumerate();
+        partitions
+            .map(|(index, (start, end))| {
+                (end - offsets.get(index).unwrap_or(start).max(start)).max(0)
+            })
+            .sum()
+    }
 }
 
 /// The reason why a request to add or remove a lake table has failed.

@@ -4,6 +4,7 @@ mod attach;
 mod bucket;
 mod captures;
 mod catalog;
+mod deletions;
 mod keys;
 mod metrics;
 mod signature;
@@ -50,6 +51,10 @@ struct Service {
     url: String,
     /// The offsets of each topic when they were last fetched.
     extents: Mutex<HashMap<String, TopicOffsets>>,
+    /// By topic.
+    deletions: Mutex<HashMap<String, deletions::Job>>,
+    /// The runtime of the writers.
+    writing: Handle,
 }
 
 /// Runs the lake server, which writes topics to Iceberg tables, until Ctrl-C or SIGTERM.
@@ -88,7 +93,8 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
     };
     let lake = Arc::new(lake?);
     let url = urls.first().cloned().unwrap_or_default();
-    let mut membership = GroupMembership::new(Arc::clone(&lake), member_name(&url), writing);
+    let mut membership =
+        GroupMembership::new(Arc::clone(&lake), member_name(&url), writing.clone());
 
     let count = lake.state.read().entries.len();
     let warehouse = lake.home.warehouse.name();
@@ -104,9 +110,12 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
         has_logins,
         url,
         extents: Mutex::default(),
+        deletions: Mutex::default(),
+        writing,
     });
     let routes = tables::routes()
         .merge(captures::routes())
+        .merge(deletions::routes())
         .merge(catalog::routes())
         .merge(bucket::routes());
     let routes = routes.fallback(async || {

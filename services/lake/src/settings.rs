@@ -26,14 +26,16 @@ ottla lake [FILE] [--override KEY=VALUE]...
 ottla lake add TOPIC [--mode M] [--commit-ms N] [--partition-by P] [--errors E] [--no-wait]
     [--keep all|latest] [--columns LIST] [--retention-ms N] [--logical-types B] [--adopt]
 ottla lake list
+ottla lake delete TABLE --where CONDITION
 ottla lake remove TOPIC [--purge]
 
 Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog.
 
 add     makes a table of all that a topic holds, and waits until it has caught up
 list    shows each table's rows, files, lag and last error
+delete  deletes the rows of a table of events for which a condition in SQL holds
 remove  stops writing a table, which stays readable; --purge also deletes it
-These three take --url URL (http://localhost:8181), -b HOST:PORT and --output json. They log in by the
+These take --url URL (http://localhost:8181), -b HOST:PORT and --output json. They log in by the
 client properties of --command-config FILE or OTTLA_CONFIG, or by --user NAME, which asks for the password.";
 
 const COMMIT_MS: std::ops::RangeInclusive<u64> = 100..=86_400_000;

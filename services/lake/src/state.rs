@@ -48,6 +48,9 @@ pub(crate) struct Entry {
     /// The namespace and the name of a capture's table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) table: Option<[String; 2]>,
+    /// The writer waits until this time, while rows are being deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) held_until_ms: Option<i64>,
     /// The offset of its record. A writer works for one revision.
     #[serde(skip)]
     pub(crate) revision: i64,

@@ -2,8 +2,10 @@
 
 mod copying;
 mod data_files;
+mod deletion;
 mod expiry;
 pub(crate) mod file_name;
+mod filter;
 mod latest;
 mod manifests;
 mod merge;
@@ -26,6 +28,7 @@ use iceberg::spec::{
 use ottla_process::{now_ms, rng};
 
 pub(crate) use self::data_files::DataFiles;
+pub(crate) use self::deletion::{Deletion, DeletionProgress};
 pub(crate) use self::expiry::delete_files;
 use self::file_name::FileName;
 pub(crate) use self::latest::{LatestRows, Update, fuzz_deleted_keys};

@@ -103,6 +103,14 @@ impl Writer {
     /// Copies the topic into its lake table until `stop` is signalled, or a failure needs an
     /// operator's attention. After other failures it restarts with a backoff.
     async fn write_until(&mut self, mut stop: watch::Receiver<()>) {
+        let held_ms = self.entry.held_until_ms.map_or(0, |ms| ms - now_ms());
+        if held_ms > 0 {
+            tokio::select! {
+                _ = stop.changed() => return,
+                () = sleep(Duration::from_millis(held_ms.unsigned_abs())) => {}
+            }
+        }
+
         loop {
             self.status = self.lake.state.read().status(&self.topic);
             let ended = contain_future(self.run_once(&mut stop))

@@ -7,6 +7,7 @@ pub mod bounded;
 mod build_watch;
 pub mod catalog;
 pub mod command;
+mod condition;
 pub mod entity;
 mod error;
 pub mod executor;
@@ -29,6 +30,7 @@ pub mod values;
 mod view;
 
 pub use build_watch::BuildWatch;
+pub use condition::Condition;
 use error::Span;
 pub use error::{Error, ErrorKind, Result};
 pub use join_gate::{JoinGate, OffsetLookup};

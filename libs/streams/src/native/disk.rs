@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 use std::{env, fs};
 
 use fjall::Database;
 use ottla_protocol::Uuid;
 
+use super::purge::Purger;
 use super::rows::{CacheBudget, RowCache};
 use super::space::KeyspaceBackend;
 use crate::config::{Settings, number};
@@ -17,12 +19,15 @@ use crate::{Error, ErrorKind, Result, StreamsConfig};
 /// The journal's size limit: the least that the database allows, since a start replays the journal.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
+/// A lease for each store by name, which is alive while the store is open.
+pub(super) type Leases = Mutex<BTreeMap<String, Weak<()>>>;
+
 /// The LSM database that holds an instance's persistent stores.
 pub(super) struct Disk {
+    _purger: Option<Purger>,
     database: Database,
     row_budget: Arc<CacheBudget>,
-    /// A lease for each store by name, which is alive while the store is open.
-    leases: Mutex<BTreeMap<String, Weak<()>>>,
+    leases: Arc<Leases>,
 }
 
 impl Disk {
@@ -75,11 +80,25 @@ impl Disk {
                 .map_err(|cause| failed(&cause))?,
         };
         let row_budget = CacheBudget::new(cache_bytes.try_into().unwrap_or(usize::MAX));
+
+        let leases = Arc::<Leases>::default();
+        let lag_ms = number(
+            &config.0,
+            "topic.max.compaction.lag.ms",
+            i64::MAX,
+            1..=i64::MAX,
+        )
+        .map_err(|sentence| ErrorKind::Config.because(sentence))?;
+        let purger = (lag_ms < i64::MAX).then(|| {
+            let interval = Duration::from_millis(lag_ms.cast_unsigned());
+            Purger::start(database.clone(), Arc::clone(&leases), &directory, interval)
+        });
         Ok((
             Self {
+                _purger: purger.transpose().map_err(|cause| failed(&cause))?,
                 database,
                 row_budget,
-                leases: Mutex::default(),
+                leases,
             },
             id,
         ))

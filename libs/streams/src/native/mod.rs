@@ -1,6 +1,7 @@
 //! [`KafkaStreams`]: an instance of an application, with threads, sockets and files.
 
 mod disk;
+mod purge;
 mod rows;
 mod space;
 mod table;

@@ -265,7 +265,7 @@ impl Contents {
 }
 
 /// Opens the `fjall` keyspace `name` for Streams state, creating it if necessary.
-fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
+pub(super) fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
     let is_new = !database.keyspace_exists(name);
     let keyspace = database.keyspace(name, || {
         let compaction = Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES));

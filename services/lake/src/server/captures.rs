@@ -13,9 +13,7 @@ use serde_json::json;
 
 use super::{ErrorResponse, Service, json_response};
 use crate::error::Error;
-use crate::lake::unknown_table_error;
 use crate::settings::RawSettings;
-use crate::table::Table;
 
 type HandlerResult = Result<Response<Body>, ErrorResponse>;
 
@@ -96,13 +94,7 @@ async fn rows(
     }
 
     let [name, _] = lake.state.read().names(&topic);
-    let version = lake
-        .home
-        .catalog
-        .load(&name)
-        .await?
-        .ok_or_else(|| unknown_table_error(&topic))?;
-    let table = Table::open_version(&lake.home, name, version).await?;
+    let table = lake.open_table(&name).await?;
     let (lines, mut received) = tokio::sync::mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(error) = table.send_rows(&lines).await {

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use ottla_service::Metrics;
 
 use super::Service;
-use super::tables::lag;
 use crate::lake::TopicOffsets;
 use crate::state::{Phase, Status};
 
@@ -52,7 +51,7 @@ const GAUGES: [(
     (
         "lag",
         "Offsets of the topic that the table lacks.",
-        |table, topic| Some(lag(table, topic?).unsigned_abs()),
+        |table, topic| Some(topic?.lag(table).unsigned_abs()),
     ),
     (
         "failing",

@@ -17,7 +17,7 @@ use super::{ErrorResponse, Service, attach, json_response, parameter};
 use crate::error::Error;
 use crate::lake::{TopicOffsets, unknown_table_error};
 use crate::settings::RawSettings;
-use crate::state::{Entry, Phase, Status};
+use crate::state::{Entry, Phase};
 
 type HandlerResult = Result<Response<Body>, ErrorResponse>;
 
@@ -138,19 +138,11 @@ async fn remove(
 ) -> HandlerResult {
     let purge = parameter(uri.query().unwrap_or_default().as_bytes(), "purge");
     service.lake.state.catch_up().await.map_err(Error::from)?;
-    let added_by = |entry: &Entry| entry.added_by.clone();
-    let owner = service
-        .lake
-        .state
-        .read()
-        .entries
-        .get(&topic)
-        .and_then(added_by);
-    // A table may have rows that its topic has lost, so only who added it purges it without Delete.
-    let is_own = owner.is_some() && owner == caller.user();
-    let needs_delete = purge.as_deref() == Some("true") && !is_own;
-    let further = Vec::from_iter(needs_delete.then_some(Operation::Delete));
-    authorize(&caller, &topic, &further).await?;
+    if purge.as_deref() == Some("true") {
+        authorize_deletion(&service, &caller, &topic).await?;
+    } else {
+        authorize(&caller, &topic, &[]).await?;
+    }
 
     caller.audit_change(&format!("DELETE {uri}"));
     let lake = Arc::clone(&service.lake);
@@ -182,6 +174,30 @@ async fn remove(
         }
     };
     Ok(json_response(StatusCode::OK, &json!({"message": message})))
+}
+
+/// Checks that the caller may delete rows of the topic's table. It may have rows that its topic has
+/// lost, so only who added it does that without Delete.
+pub(super) async fn authorize_deletion(
+    service: &Service,
+    caller: &Caller,
+    topic: &str,
+) -> Result<(), Refusal> {
+    let added_by = |entry: &Entry| entry.added_by.clone();
+    let owner = service
+        .lake
+        .state
+        .read()
+        .entries
+        .get(topic)
+        .and_then(added_by);
+    let is_own = owner.is_some() && owner == caller.user();
+    authorize(
+        caller,
+        topic,
+        if is_own { &[] } else { &[Operation::Delete] },
+    )
+    .await
 }
 
 /// Checks that the caller may change the topic's table: that needs Read, Write and the `further`
@@ -239,11 +255,9 @@ impl Service {
         settings.extend(entry.settings.clone());
         let read = self.lake.positions().get(topic).cloned();
         let progress = extent.map(|extent| {
-            let unread = read.map_or_else(
-                || lag(&status, extent),
-                |read| distance_to_end(&read, extent),
-            );
-            1.0 - unread as f64 / distance_to_end(&[], extent).max(1) as f64
+            let unread =
+                read.map_or_else(|| extent.lag(&status), |read| extent.distance_to_end(&read));
+            1.0 - unread as f64 / extent.distance_to_end(&[]).max(1) as f64
         });
         let [name, of_errors] = tables.names(topic);
         let catalog = self.lake.catalog_url.clone();
@@ -265,7 +279,7 @@ impl Service {
             "incomplete_rows": status.incomplete_rows,
             "may_differ": status.may_differ,
             "source_lsn": status.source_lsn,
-            "lag": extent.map(|extent| lag(&status, extent)),
+            "lag": extent.map(|extent| extent.lag(&status)),
             "group": self.lake.settings.group_of(topic),
             "progress": progress,
             "committed_ms": status.committed_ms,
@@ -275,25 +289,4 @@ impl Service {
             "attach": attach::attach_snippets(&catalog.unwrap_or_else(|| format!("{url}/iceberg")), has_logins, &name),
         }))
     }
-}
-
-/// Counts the offsets of a topic, over all partitions, that its table does not have yet.
-pub(super) fn lag(status: &Status, topic: &TopicOffsets) -> i64 {
-    distance_to_end(
-        if status.topic_id == topic.id {
-            &status.offsets
-        } else {
-            &[]
-        },
-        topic,
-    )
-}
-
-/// Returns the total lag of `offsets`, one per partition, behind the topic's end offsets. An offset
-/// that is missing or below the log start offset counts as the log start offset.
-fn distance_to_end(offsets: &[i64], topic: &TopicOffsets) -> i64 {
-    let partitions = topic.starts.iter().zip(&topic.ends).enumerate();
-    partitions
-        .map(|(index, (start, end))| (end - offsets.get(index).unwrap_or(start).max(start)).max(0))
-        .sum()
 }

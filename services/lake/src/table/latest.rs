@@ -26,6 +26,7 @@ use parquet::arrow::arrow_reader::RowSelection;
 pub(super) use self::deleted_keys::KeyFile;
 pub(crate) use self::deleted_keys::fuzz_deleted_keys;
 use self::index::{Checkpoint, Entry, Index, RowLocation};
+pub(super) use self::rows::cell_value;
 use self::unchanged::OmittedValues;
 use super::data_files::WrittenRows;
 use super::reading::conform_batch;

@@ -22,8 +22,8 @@ use crate::error::Result;
 pub(super) const FILES_MIN: usize = 10;
 const SMALL_BYTES: u64 = FILE_BYTES / 2;
 /// The most files in one round of merging, during which no records are read.
-const ROUND_FILES_MAX: usize = 500;
-const ROUND_BYTES_MAX: u64 = FILE_BYTES;
+pub(super) const ROUND_FILES_MAX: usize = 500;
+pub(super) const ROUND_BYTES_MAX: u64 = FILE_BYTES;
 /// The small files that a round chooses among.
 const CANDIDATES_MAX: usize = 100_000;
 

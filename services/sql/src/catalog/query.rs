@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::SINK_ORDERED;
 use super::{Column, Rebuild, Settings, Source, SourceWindow, View};
+use crate::catalog::settings::{COMPACTION_LAG, COMPACTION_LAG_MS};
 use crate::plan::{Plan, Target};
 use crate::run::{Environment, Job, Lookup, retention_ms};
 use crate::syntax::{self, CustomTypes, Query, SourceKind, Statement, Window};
@@ -100,6 +101,9 @@ pub(crate) struct Creation {
     /// refuses any change of what it was told.
     #[serde(default)]
     pub omits_fixed_copartitions: bool,
+    /// Whether its internal topics and stores have a `max.compaction.lag.ms` by default.
+    #[serde(default)]
+    pub has_deadline: bool,
 }
 
 impl Creation {
@@ -116,6 +120,7 @@ impl Creation {
             message_bytes_max,
             has_exact_states: true,
             omits_fixed_copartitions: true,
+            has_deadline: true,
         }
     }
 
@@ -270,6 +275,11 @@ impl PersistentQuery {
         let base = match message_bytes_max {
             Some(bytes) => base.set_default("topic.max.message.bytes", &bytes.to_string()),
             None => base,
+        };
+        let base = if self.creation.is_some_and(|creation| creation.has_deadline) {
+            base.set_default(COMPACTION_LAG, COMPACTION_LAG_MS)
+        } else {
+            base
         };
         settings
             .configure(base)

@@ -13,6 +13,9 @@ const STREAMS_PREFIX: &str = "ksql.streams.";
 const COPARTITIONED: &str = "ottla.sql.join.copartitioned";
 pub(crate) const TABLE_ROWS: &str = "ottla.join.table.rows";
 pub(crate) const CLOCK_DELAY: &str = "ottla.watermarks.clock.delay.ms";
+/// The setting by which deleted rows leave a query's topics and stores.
+pub(super) const COMPACTION_LAG: &str = "topic.max.compaction.lag.ms";
+pub(super) const COMPACTION_LAG_MS: &str = "604800000";
 pub(super) const SINK_ORDERED: &str = "ottla.sql.sink.ordered";
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 const GUARANTEE: &str = "processing.guarantee";
@@ -85,6 +88,7 @@ const OF_ONE_QUERY: &[(&str, ValidValues)] = &[
     ),
     ("replication.factor", ValidValues::From(-1)),
     (CLOCK_DELAY, ValidValues::From(-1)),
+    (COMPACTION_LAG, ValidValues::From(1)),
     (
         "acceptable.recovery.lag ottla.watermarks.idle.ms repartition.purge.interval.ms \
          topic.min.insync.replicas windowstore.changelog.additional.retention.ms",
@@ -245,6 +249,10 @@ impl Settings {
         self.get(&key)
             .and_then(|name| Format::named(name).ok())
             .or(is_key.then_some(Format::Kafka))
+    }
+
+    pub(crate) fn compaction_lag_ms(&self) -> &str {
+        self.get(COMPACTION_LAG).unwrap_or(COMPACTION_LAG_MS)
     }
 
     /// Builds the Streams configuration for a SQL query on top of `config`. The SQL engine's

@@ -661,6 +661,10 @@ impl StatementValidator<'_> {
             )
         };
         let mut configs = vec![("cleanup.policy", policy.to_owned())];
+        if policy != "delete" {
+            let lag_ms = self.request.settings.compaction_lag_ms();
+            configs.push(("max.compaction.lag.ms", lag_ms.to_owned()));
+        }
         if policy != "compact" {
             let retention_ms = self.retention_ms(create, inputs)?;
             configs.extend(retention_ms.map(|ms| ("retention.ms", ms.to_string())));

@@ -60,7 +60,14 @@ fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
 
     assert_eq!(
         topic("CREATE TABLE s WITH (PARTITIONS=2) AS SELECT * FROM buyers;"),
-        created(2, true, &[("cleanup.policy", "compact")])
+        created(
+            2,
+            true,
+            &[
+                ("cleanup.policy", "compact"),
+                ("max.compaction.lag.ms", "604800000")
+            ]
+        )
     );
     assert_eq!(
         topic(
@@ -72,6 +79,7 @@ fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
             false,
             &[
                 ("cleanup.policy", "compact,delete"),
+                ("max.compaction.lag.ms", "604800000"),
                 ("retention.ms", "172800000"),
                 ("ottla.retention.from.write", "true")
             ]

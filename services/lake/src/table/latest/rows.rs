@@ -79,7 +79,7 @@ fn json_line(batch: &RecordBatch, row: usize) -> String {
 
 /// Converts the cell at `row` of an Arrow column to a Connect value. An unsupported column type
 /// gives null.
-pub(super) fn cell_value(column: &dyn Array, row: usize) -> Value {
+pub(in crate::table) fn cell_value(column: &dyn Array, row: usize) -> Value {
     match column.data_type() {
         _ if column.is_null(row) => Value::Null,
         DataType::Boolean => column.as_boolean().value(row).into(),
