@@ -6,12 +6,10 @@ import unittest
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
-import pyarrow.parquet
 import requests
 from capture_harness import Captured, url
 from harness import OTTLA, PATIENCE_S, has, lacks, until
 from pipelines import NAMES, Database, read, send
-from readers import Lake
 from sql_servers import SHORT_SESSIONS, SqlServer, becomes
 
 SHOP = """
@@ -247,22 +245,6 @@ class Views(Captured):
         lacks(self.topic("list"), topic)
         send(self.node, topic, ["first"])
         until("the sink has the record", lambda: file.read_text() == "first\n")
-
-    def test_a_deleted_row_leaves_the_files_of_the_lake(self) -> None:
-        own = ["group.id=brief", "storage.topic=_brief", "warehouse=brief", "snapshot.retention.ms=1000"]
-        lake = Lake(self.node, *own).start()
-        for number in range(10):
-            send(self.node, "members", [json.dumps({"name": f"member {number}"})], key=str(number))
-        lake.add("members", "--keep", "latest")
-        send(self.node, "members", [None], key="7")
-
-        def stored() -> str:
-            files = (self.place.path / "brief").rglob("*.parquet")
-            return str([pyarrow.parquet.read_table(file).to_pylist() for file in files])
-
-        until("no file has the row", lambda: "member 7" not in stored())
-        self.assertEqual(len(lake.rows("members")), 9)
-        lake.stop()
 
 
 if __name__ == "__main__":

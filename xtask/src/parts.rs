@@ -138,7 +138,7 @@ pub const GATE: &[Phase] = &[
     in_python(
         "views",
         120,
-        "materialized views over captured tables, and their copies",
+        "materialized views over captured tables, their copies, and the erasure of rows",
         &[POSTGRES, PYTHON],
         operations::views,
     ),

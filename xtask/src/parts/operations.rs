@@ -52,7 +52,7 @@ pub fn capture(given: &Given) -> Outcome {
 }
 
 pub fn views(given: &Given) -> Outcome {
-    run(unittest("env", "views")?, given.limit)
+    run(unittest("env", "views erasure")?, given.limit)
 }
 
 /// TPC-H on two servers, and then further generated views.
