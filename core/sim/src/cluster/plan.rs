@@ -149,11 +149,13 @@ pub(super) struct Plan {
     /// `request.timeout.ms` of all clients.
     pub request_timeout_ms: i64,
     pub(crate) has_one_broker: bool,
+    /// `ottla.log.cleaner.idle.enable`, which is on for every other pair of seeds.
+    cleans_when_idle: bool,
 }
 
 impl Plan {
     /// Picks a run's features and faults at random, within the preset.
-    pub(crate) fn draw(preset: Preset, rng: &mut Rng) -> Self {
+    pub(crate) fn draw(preset: Preset, seed: u64, rng: &mut Rng) -> Self {
         let (fixed, optional) = preset.features();
         let defaults = [Feature::Journal, Feature::Following];
         let drawn = (optional.iter())
@@ -191,6 +193,7 @@ impl Plan {
             faults,
             request_timeout_ms,
             has_one_broker,
+            cleans_when_idle: seed % 4 >= 2,
         }
     }
 
@@ -225,6 +228,10 @@ impl Plan {
             ("group.share.min.session.timeout.ms", "6000"),
             ("group.share.session.timeout.ms", "6000"),
         ];
+
+        if !self.cleans_when_idle {
+            settings.push(("ottla.log.cleaner.idle.enable", "false"));
+        }
 
         if self.has(Feature::Tiering) {
             settings.extend([

@@ -131,7 +131,7 @@ impl Scenario {
     /// a deliberate bug. `trim` limits the steps and faults, to minimise a failing seed.
     pub fn start(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
         let mut rng = Rng::from_seed(seed);
-        let plan = Plan::draw(preset, &mut rng);
+        let plan = Plan::draw(preset, seed, &mut rng);
         let mut world = World::new(WorldConfig {
             seed: rng.next_u64(),
             ..WorldConfig::default()
