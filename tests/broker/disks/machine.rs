@@ -244,8 +244,16 @@ impl Machine {
     pub fn write(&mut self) -> &mut Self {
         let mut client = self.client();
         for partition in 0..PARTITIONS {
+            // A leader may change just after a start, and the retry must not be appended again.
+            let batch = Batch {
+                producer_id: self.written,
+                producer_epoch: 0,
+                base_sequence: 0,
+                records: vec![(None, Some(value(partition, self.written)))],
+                ..Batch::default()
+            };
             assert_eq!(
-                client.produce(TOPIC, partition, &record(partition, self.written)),
+                client.produce(TOPIC, partition, &batch.encode()),
                 self.written
             );
         }
