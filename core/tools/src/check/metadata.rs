@@ -79,7 +79,7 @@ impl Metadata {
             .get("cleanup.policy")
             .or_else(|| cluster.get("log.cleanup.policy"));
         policy.is_some_and(|policy| policy.contains("compact"))
-            || own.get(ottla_base::change_events::TOPIC_KEY).is_some()
+            || own.contains_key(ottla_base::change_events::TOPIC_KEY)
     }
 
     /// Checks a replica's topic id, node and directory against the metadata.
