@@ -325,7 +325,7 @@ impl Events {
         match operation {
             "t" => record.headers.push(change_header(ChangeKind::Truncate)),
             "d" if !self.writes_tombstones => {
-                record.headers.push(change_header(ChangeKind::Delete))
+                record.headers.push(change_header(ChangeKind::Delete));
             }
             _ => {}
         }
