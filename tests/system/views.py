@@ -1,7 +1,9 @@
 """Materialized views over captured tables, and their copies in the lake and in a database."""
 
+import contextlib
 import json
 import signal
+import sqlite3
 import unittest
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
@@ -9,8 +11,8 @@ from typing import Any
 import requests
 from capture_harness import Captured, url
 from harness import OTTLA, PATIENCE_S, has, lacks, until
-from pipelines import NAMES, Database, read, send
-from sql_servers import SHORT_SESSIONS, SqlServer, becomes
+from pipelines import NAMES, Database, MariaDb, read, send
+from sql_servers import SHORT_SESSIONS, Rows, SqlServer, becomes
 
 SHOP = """
 CREATE TABLE customers (id int PRIMARY KEY, city text);
@@ -27,6 +29,9 @@ REVENUE = """
 SELECT c.city, i.category, DATE_TRUNC('day', o.ordered AT TIME ZONE 'Asia/Seoul') AS day, SUM(o.won) AS won
 FROM {0}.orders o JOIN {0}.customers c ON o.customer = c.id JOIN {0}.items i ON o.item = i.id
 WHERE {1} GROUP BY 1, 2, 3"""
+SINK = {"insert.mode": "upsert", "pk.mode": "record_key"} | dict.fromkeys(
+    ("auto.create", "auto.evolve", "delete.enabled"), True
+)
 
 
 class Views(Captured):
@@ -52,8 +57,7 @@ class Views(Captured):
     def test_revenue_follows_its_database_into_the_lake_and_a_second_one(self) -> None:
         source, reports = self.server.database(SHOP), self.server.database()
         self.capture(source.name, url(source), "--commit-ms", "300")
-        sink = {"topics": "REVENUE", "auto.create": True, "insert.mode": "upsert", "pk.mode": "record_key"}
-        self.connector("revenue", {**reports.jdbc("Sink"), **sink, "delete.enabled": True})
+        self.connector("revenue", {**reports.jdbc("Sink"), **SINK, "topics": "REVENUE"})
 
         def all_show(condition: str) -> None:
             wanted = source.sql(REVENUE.format("public", condition))
@@ -63,7 +67,6 @@ class Views(Captured):
             zoned = [(city, kind, day.replace(tzinfo=UTC), won) for city, kind, day, won in wanted]
             becomes(lambda: self.in_lake("REVENUE", "CITY", "CATEGORY", "DAY", "WON"), zoned)
 
-        source.sql("UPDATE customers SET city = 'Daegu' WHERE id = 3")
         paid, valid = "o.status = 'PAID'", "o.status <> 'CANCELLED' AND o.id > 20"
         self.sql.sql(f"CREATE MATERIALIZED VIEW revenue AS {REVENUE.format(source.name, paid)}")
         self.lake.add("REVENUE", "--keep", "latest")
@@ -76,6 +79,54 @@ class Views(Captured):
 
         self.sql.ksql(f"CREATE OR REPLACE MATERIALIZED VIEW revenue AS {REVENUE.format(source.name, valid)}")
         all_show(valid)
+
+    def test_the_group_null_is_one_row_in_each_database(self) -> None:
+        postgres, maria, file = self.server.database(), MariaDb(self.place), self.place.path / "copy.db"
+        lite = {"connector.class": "JdbcSinkConnector", "connection.url": f"jdbc:sqlite:{file}"}
+        self.sql.ksql(
+            "CREATE TABLE stock (id STRING PRIMARY KEY, shelf INT, n INT) "
+            "WITH (KAFKA_TOPIC='stock', VALUE_FORMAT='JSON', PARTITIONS=1);"
+            "CREATE MATERIALIZED VIEW shelves AS SELECT shelf, SUM(n) AS n FROM stock GROUP BY 1"
+        )
+        postgres.sql("CREATE PUBLICATION everything FOR ALL TABLES")
+        for name, sink in {
+            "postgres": postgres.jdbc("Sink"),
+            "maria": maria.jdbc("Sink"),
+            "lite": lite,
+        }.items():
+            self.connector(f"shelves-{name}", {**sink, **SINK, "topics": "SHELVES"})
+
+        def in_maria() -> Rows:
+            rows = maria.sql("SHOW TABLES FROM shop") and maria.sql("SELECT SHELF, N FROM shop.SHELVES")
+            return [tuple(None if it == "NULL" else int(it) for it in row.split()) for row in rows]
+
+        def in_sqlite() -> Rows:
+            with contextlib.closing(sqlite3.connect(file)) as database:
+                has_table = database.execute("SELECT 1 FROM sqlite_schema").fetchone()
+                return database.execute("SELECT shelf, n FROM shelves").fetchall() if has_table else []
+
+        changes: list[tuple[str, str | None, Rows]] = [
+            ("a", '{"shelf": 1, "n": 5}', [(1, 5)]),
+            ("b", '{"n": 7}', [(1, 5), (None, 7)]),
+            ("a", '{"n": 1}', [(None, 8)]),
+            ("b", '{"shelf": 1, "n": 2}', [(1, 2), (None, 1)]),
+            ("b", '{"shelf": 1, "n": 3}', [(1, 3), (None, 1)]),
+            ("a", None, [(1, 3)]),
+        ]
+        for key, value, wanted in changes:
+            send(self.node, "stock", [value], key=key)
+            for rows in (lambda: postgres.sql('SELECT "SHELF", "N" FROM "SHELVES"'), in_maria, in_sqlite):
+                becomes(rows, wanted)
+
+    def test_the_padding_of_a_char_does_not_count(self) -> None:
+        source = self.server.database("""
+            CREATE TABLE codes (code char(5) PRIMARY KEY, name text);
+            INSERT INTO codes VALUES ('KR', 'KR'), ('JP', 'JP '), ('KOREA', NULL);""")
+        self.capture(source.name, url(source), "--commit-ms", "300")
+        select = "SELECT code || '.' AS c, name FROM {}.codes WHERE code IN ('KR', 'JP') AND LENGTH(code) = 2"
+        self.sql.sql(f"CREATE MATERIALIZED VIEW codes AS {select.format(source.name)}")
+        self.assertEqual(len(source.sql(select.format("public"))), 2)
+        self.follows(source, "codes", select)
 
     def follows(self, source: Database, view: str, select: str) -> None:
         """Asserts that the bounded query and its view give the rows of the source."""
@@ -186,6 +237,7 @@ class Views(Captured):
         source.sql('ALTER TABLE "Sales" ADD m int; UPDATE "Sales" SET m = n * 10')
         source.sql('ALTER TABLE "Sales" DROP n; ALTER TABLE "Sales" RENAME m TO n')
         until("the view fails", lambda: "n is gone" in self.sql.ksql("SHOW QUERIES EXTENDED"))
+        until("a reader is told", lambda: "ZONED is out of date" in self.sql.ksql("SELECT * FROM zoned"))
         self.capture(source.name, "--verify")
         self.sql.sql(create)
         becomes(lambda: self.sql.sql("SELECT * FROM zoned"), [(date(2026, 3, 2), 50)])

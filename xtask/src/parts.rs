@@ -139,7 +139,7 @@ pub const GATE: &[Phase] = &[
         "views",
         120,
         "materialized views over captured tables, their copies, and the erasure of rows",
-        &[POSTGRES, PYTHON],
+        &[MARIADB, POSTGRES, PYTHON],
         operations::views,
     ),
     in_python(

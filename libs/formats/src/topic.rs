@@ -40,6 +40,8 @@ pub const TRUNCATE_HEADER: &str = "__ottla.truncate.v1";
 pub const COLUMN_ID: &str = "ottla.id.v1";
 /// The parameter of a captured column's schema that marks its text as a time of day.
 pub const IS_TIME: &str = "ottla.time.v1";
+/// The parameter of a captured column's schema that marks its trailing spaces as padding.
+pub const IS_PADDED: &str = "ottla.padded.v1";
 /// The name of the key's schema where a captured table has no key, after the topic and a dot. Its
 /// field is a digest of the row.
 pub const ROW_DIGEST: &str = "RowDigest";

@@ -584,7 +584,13 @@ impl Writer {
     /// Writes rows of one layout, several in one statement where possible. A statement's row count
     /// is a power of two, so that few distinct statements are prepared.
     fn send_alike(&self, driver: &mut dyn Driver, mut rows: &[&Row<'_>]) -> database::Result<()> {
-        while let Some(first) = rows.first() {
+        while let [first, later @ ..] = rows {
+            if first.layout.has_null_key(&first.cells) {
+                first.layout.write_null_key(driver, &first.cells)?;
+                rows = later;
+                continue;
+            }
+
             let statement;
             (statement, rows) = rows.split_at(1 << self.statement_row_count(first, rows).ilog2());
             let sql = first.layout.statement(statement.len());
@@ -616,6 +622,7 @@ impl Writer {
         let fits = |row: &&&Row<'_>| {
             bytes += row.cells.iter().map(Cell::bytes).sum::<usize>();
             bytes <= STATEMENT_BYTES_MAX
+                && !layout.has_null_key(&row.cells)
                 && (!needs_distinct_keys || keys.insert(layout.key_hash(&row.cells)))
         };
         rows.iter().take(count_max).take_while(fits).count().max(1)

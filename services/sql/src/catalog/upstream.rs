@@ -38,15 +38,21 @@ impl Catalog {
             .collect()
     }
 
-    /// Lists the subtopologies of all queries that feed `topic`, directly or through other queries.
-    /// Each is paired with its query's id. Upstream subtopologies come first.
+    /// Lists the queries that feed `topic`, directly or through others, the upstream ones first.
+    pub(crate) fn queries_before<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = &'a PersistentQuery> {
+        self.writers_of_topic(topic)
+            .flat_map(|last| self.upstream_queries(last).into_iter().chain([last]))
+    }
+
+    /// Lists the subtopologies of [`Self::queries_before`], each with its query's id.
     pub(crate) fn stages_before(&self, topic: &str, service_id: &str) -> Vec<(String, Stage)> {
         let mut all = Vec::new();
-        for last in self.writers_of_topic(topic) {
-            for writer in self.upstream_queries(last).into_iter().chain([last]) {
-                let stages = writer.writing_stages(service_id).unwrap_or_default();
-                all.extend(stages.into_iter().map(|stage| (writer.id.clone(), stage)));
-            }
+        for writer in self.queries_before(topic) {
+            let stages = writer.writing_stages(service_id).unwrap_or_default();
+            all.extend(stages.into_iter().map(|stage| (writer.id.clone(), stage)));
         }
         all
     }

@@ -99,12 +99,24 @@ impl<H: Host> Executor<'_, H> {
                         .await?;
                     found.keeper.take_if(|_| select.needs_records());
                     query.notices.extend(found.notice.take());
+                    query.notices.extend(self.staleness(&found.source));
                     Relation::Records(found.into())
                 }
             };
             query.relations.push(relation);
         }
         Ok(query)
+    }
+
+    /// Returns a notice if `source` is out of date, because a query that feeds it has failed.
+    fn staleness(&self, source: &Source) -> Option<String> {
+        let has_failed = |query| self.host.status(query).is_some_and(|it| it.has_failed);
+        let mut writers = self.host.catalog().queries_before(&source.topic);
+        let id = &writers.find(|query| has_failed(query))?.id;
+        Some(format!(
+            "{} is out of date, since the query {id} has failed. EXPLAIN {id}; shows why.",
+            source.name
+        ))
     }
 
     /// Builds a temporary catalogue of the streams, tables and topics that a push query reads,

@@ -46,6 +46,9 @@ pub(crate) struct SourceColumn {
     id: Option<String>,
     /// Whether it is a `timestamptz`.
     pub is_zoned: bool,
+    /// Whether it is a `char(n)`, whose padding PostgreSQL ignores in comparisons and functions.
+    #[serde(default)]
+    is_padded: bool,
 }
 
 /// A decoder of change events into the columns that a query uses.
@@ -210,12 +213,15 @@ impl ChangeReader {
 
         let conversions = self.conversion(&schema);
         for ((place, conversion), slot) in row.iter_mut().zip(&*conversions).zip(&self.layout) {
-            let (Some((index, conversion)), Some((_, ty))) = (conversion, slot) else {
+            let (Some((index, conversion)), Some((column, ty))) = (conversion, slot) else {
                 continue;
             };
             let name = schema.fields()[*index].name();
             let value = std::mem::take(&mut values[*index]);
             *place = conversion.apply(value, fit).map_err(|it| it.within(name))?;
+            if let Some(text) = place.as_str().filter(|_| column.is_padded) {
+                *place = text.trim_end_matches(' ').into();
+            }
 
             // A capture has the text of a value that its field cannot hold.
             if let Some(Value::Map(texts)) = &texts

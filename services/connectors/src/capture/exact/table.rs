@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_base::change_events::ChangeKind;
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::Record;
-use ottla_formats::topic::{COLUMN_ID, IS_TIME, ROW_DIGEST};
+use ottla_formats::topic::{COLUMN_ID, IS_PADDED, IS_TIME, ROW_DIGEST};
 use ottla_formats::{Schema, SchemaAndValue, Value};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use ring::digest::{SHA256, digest};
@@ -804,6 +804,9 @@ impl Column {
         let (mut schema, form) = types::exact_field(&kind);
         if kind.name == "time" && !kind.is_array {
             schema = schema.with_parameter(IS_TIME, "true");
+        }
+        if kind.name == "bpchar" && !kind.is_array {
+            schema = schema.with_parameter(IS_PADDED, "true");
         }
         let expression = if attribute.generated.is_empty() {
             None

@@ -14,6 +14,9 @@ const POSTGRES_COLUMN: &str = "SELECT typtype OPERATOR(pg_catalog.=) 'd', nspnam
     LEFT JOIN pg_catalog.pg_namespace n ON n.oid OPERATOR(pg_catalog.=) collnamespace
     WHERE attrelid OPERATOR(pg_catalog.=) pg_catalog.to_regclass($1)
     AND attname OPERATOR(pg_catalog.=) $2";
+const POSTGRES_KEY: &str = "SELECT conname, pg_catalog.pg_get_constraintdef(oid)
+    FROM pg_catalog.pg_constraint WHERE conrelid OPERATOR(pg_catalog.=) pg_catalog.to_regclass($1)
+    AND contype OPERATOR(pg_catalog.=) 'p'";
 const MYSQL_INDEXES: &str = "SELECT 1 FROM information_schema.statistics
     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND column_name = ?
     AND sub_part IS NULL AND index_type <> 'FULLTEXT'";
@@ -43,12 +46,21 @@ fn alter_postgres(alteration: &Alteration, driver: &mut dyn Driver) -> Result<()
     let quote = |name| Dialect::Postgres.quote(name);
     let table = Dialect::Postgres.table(&alteration.table);
     let name = &alteration.column.name;
-    let start = format!("ALTER TABLE {table} ALTER {}", quote(name));
+    let parameters = [Cell::Text(table.as_str().into()), Cell::Text(name.into())];
+    let mut start = format!("ALTER TABLE {table}");
+    if alteration.replaces_key
+        && let Some([constraint, key]) = driver.texts(POSTGRES_KEY, &parameters[..1])?.pop()
+    {
+        let constraint = Dialect::Postgres.quote(&constraint);
+        let unique = key.replacen("PRIMARY KEY", "UNIQUE", 1);
+        // Without an identity, a published table takes no updates.
+        start += &format!(" DROP CONSTRAINT {constraint}, ADD {unique}, REPLICA IDENTITY FULL,");
+    }
+    start += &format!(" ALTER {}", quote(name));
     let Some(wider) = &alteration.wider else {
         return driver.run(&format!("{start} DROP NOT NULL"));
     };
 
-    let parameters = [Cell::Text(table.as_str().into()), Cell::Text(name.into())];
     let [is_domain, schema, collation] = driver
         .texts(POSTGRES_COLUMN, &parameters)?
         .pop()
@@ -84,10 +96,21 @@ fn alter_mysql(alteration: &Alteration, driver: &mut dyn Driver) -> Result<()> {
     }
 
     let Some(wider) = &alteration.wider else {
-        return driver.run(&format!(
+        let mut sql = format!(
             "ALTER TABLE {table} MODIFY {name} {}",
             nullable(&definition)
-        ));
+        );
+        if alteration.replaces_key
+            && let Some(key) = created
+                .lines()
+                .find_map(|it| it.strip_prefix("  PRIMARY KEY "))
+        {
+            sql += &format!(
+                ", DROP PRIMARY KEY, ADD UNIQUE {}",
+                key.trim_end_matches(',')
+            );
+        }
+        return driver.run(&sql);
     };
     let mut outcome = Err(refusal("no type holds the value and keeps the index"));
     for kind in mysql_types(alteration, wider, driver)? {

@@ -1,11 +1,14 @@
 //! The columns that records of one topic and schema are written to, and their statements.
 
+mod null_keys;
+
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use ottla_connect_api::{Config, Error, Result, SinkRecord};
+use ottla_formats::topic::COLUMNS_HEADER;
 use ottla_formats::{Schema, Type, Value};
 
 use super::cells;
@@ -336,6 +339,11 @@ pub(super) fn is_captured(record: &SinkRecord) -> bool {
         .as_ref()
         .and_then(Schema::name)
         .is_some_and(|name| name.ends_with(".Value"))
+}
+
+/// Tells whether the record is a row of a SQL table, in whose key NULL is a value like any other.
+pub(super) fn is_of_query(record: &SinkRecord) -> bool {
+    record.headers.iter().any(|it| it.key == COLUMNS_HEADER)
 }
 
 /// Returns whether the configuration names Debezium's transform that extracts the row from a change
@@ -734,21 +742,18 @@ impl Layout {
     /// Returns the SQL statement that writes `rows` rows to the table, building and caching it on
     /// first use.
     pub(super) fn statement(&self, rows: usize) -> Rc<str> {
-        // A prepared statement keeps the types that it has inferred, so an altered table needs
-        // another.
-        let sql = || {
-            format!(
-                "{} -- {:x}",
-                self.sql(rows),
-                BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.existing)
-            )
-            .into()
-        };
         self.statements
             .borrow_mut()
             .entry(rows)
-            .or_insert_with(sql)
+            .or_insert_with(|| self.versioned(&self.sql(rows)).into())
             .clone()
+    }
+
+    /// Appends a hash of the table's columns. A prepared statement keeps the types that it has
+    /// inferred, so an altered table needs another.
+    fn versioned(&self, sql: &str) -> String {
+        let version = BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.existing);
+        format!("{sql} -- {version:x}")
     }
 
     /// Builds the statement, such as `INSERT`, `UPDATE` or `DELETE`, with which the JDBC sink

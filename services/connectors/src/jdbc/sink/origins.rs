@@ -102,6 +102,7 @@ impl Origins {
                     table: self.table.clone(),
                     column: own,
                     wider: Some(its.type_name.clone()),
+                    replaces_key: false,
                     length: 0,
                 };
                 altering::run(&alteration, dialect, driver).map_err(|error| {

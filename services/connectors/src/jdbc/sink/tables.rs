@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_connect_api::{Context, Error, ErrorKind, Result, SinkRecord};
 use ottla_formats::{Schema, Value, java};
 
-use super::layout::{Column, Layout, Operation, Settings, is_captured};
+use super::layout::{Column, Layout, Operation, Settings, is_captured, is_of_query};
 use super::origins::Origins;
 use super::structs::{INFERRED, JSON_NULL};
 use super::widening::{self, Alteration};
@@ -160,7 +160,7 @@ impl Tables {
         if !self.settings.evolves || !has_schema(record) {
             return None;
         }
-        widening::for_null(layout, self.settings.value_fields.is_empty(), error)
+        widening::for_null(layout, record, self.settings.value_fields.is_empty(), error)
     }
 
     /// Alters a column, and returns whether the database has allowed it.
@@ -493,6 +493,13 @@ impl Tables {
         let mut parts = ordered
             .into_iter()
             .map(|column| {
+                // SQLite alters no key, but its primary keys take NULL. Only in one of the type
+                // `INTEGER`, a NULL would become the next number.
+                if dialect == Dialect::Sqlite && column.is_key && is_of_query(record) {
+                    let kind = dialect.column_type(&column.schema, true, false);
+                    let kind = kind.replace("INTEGER", "BIGINT");
+                    return Ok(format!("{} {kind} NULL", dialect.quote(&column.name)));
+                }
                 self.column_definition(
                     column,
                     !is_captured(record),

@@ -7,7 +7,7 @@ use ottla_connect_api::SinkRecord;
 use ottla_formats::{Type, Value, decimal};
 
 use super::cells;
-use super::layout::{Column, Layout, Operation};
+use super::layout::{Column, Layout, Operation, is_of_query};
 use crate::database::DatabaseError;
 use crate::jdbc::Database;
 use crate::jdbc::dialect::{Dialect, TableId};
@@ -34,6 +34,8 @@ pub(super) struct Alteration {
     pub(super) column: TableColumn,
     /// The new type. Without one, the column keeps its type and may be null.
     pub(super) wider: Option<String>,
+    /// Whether the primary key has to become a unique one for that.
+    pub(super) replaces_key: bool,
     /// The size of the value that did not fit: characters of text, or else bytes.
     pub(super) length: usize,
 }
@@ -57,6 +59,7 @@ pub(super) fn for_values(
             table: layout.table.clone(),
             column: column.target.clone(),
             wider: Some(wider_type(column, layout.is_captured, database)?),
+            replaces_key: false,
             length: match &cell {
                 Cell::Text(text) => text.chars().count(),
                 other => other.bytes(),
@@ -71,6 +74,7 @@ pub(super) fn for_values(
 /// since a trigger may fill others.
 pub(super) fn for_null(
     layout: &Layout,
+    record: &SinkRecord,
     lacks_fields: bool,
     error: &DatabaseError,
 ) -> Option<Alteration> {
@@ -82,7 +86,7 @@ pub(super) fn for_null(
     let may_be_null = |existing: &&TableColumn| {
         let mut columns = layout.columns.iter();
         match columns.find(|column| column.target.name == existing.name) {
-            Some(column) => column.schema.is_optional() && !column.is_key,
+            Some(column) => column.schema.is_optional() && (!column.is_key || is_of_query(record)),
             None => lacks_fields && !existing.has_default && !existing.is_generated,
         }
     };
@@ -97,6 +101,7 @@ pub(super) fn for_null(
         table: layout.table.clone(),
         column: column.clone(),
         wider: None,
+        replaces_key: (layout.columns.iter()).any(|it| it.is_key && it.name == column.name),
         length: 0,
     })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_client::ConsumerRecord;
-use ottla_formats::topic::{COLUMN_ID, IS_TIME, Meaning};
+use ottla_formats::topic::{COLUMN_ID, IS_PADDED, IS_TIME, Meaning};
 use ottla_formats::{Logical, Schema, Type as Kind};
 
 use super::{Changes, Event, RecordKey, SourceColumn};
@@ -142,6 +142,7 @@ fn columns_of_schema(row: &Schema) -> Result<Vec<(SourceColumn, Type)>> {
                         ..
                     })
                 ),
+            is_padded: schema.parameter(IS_PADDED).is_some(),
         };
         Ok((column, column_type(schema)?))
     });
@@ -186,6 +187,7 @@ fn columns_of_json(
             name: name.clone(),
             id: None,
             is_zoned: false,
+            is_padded: false,
         };
         (column, ty.clone())
     };
