@@ -1,9 +1,11 @@
 """Deleted rows leave the files of the topics, the stores and the lake, and all others stay."""
 
+import io
 import json
 import unittest
 from pathlib import Path
 
+import fastavro
 import pyarrow.parquet
 import requests
 from capture_harness import Captured, url
@@ -68,8 +70,7 @@ class Erasure(Captured):
             INSERT INTO carts VALUES (1, 'gone tea');
             INSERT INTO visits VALUES ('a'), ('a'), ('a'), ('gone b');""")
         self.capture(source.name, url(source), "--commit-ms", "300")
-        (connector,) = [it for it in self.worker.call("GET", "/connectors").json() if "capture" in it]
-        address = f"{self.worker.url}/connectors/{connector}/config"
+        address = f"{self.worker.url}/connectors/capture-{source.name}/config"
         soon = {"ottla.exact.copies.keyless.recopy.ms": "1"}
         requests.patch(address, json=soon, timeout=PATIENCE_S).raise_for_status()
         source.sql("""
@@ -116,6 +117,45 @@ class Erasure(Captured):
         until("the first and the last event are left", lambda: len(self.events(topic)) == 2)
         self.assertEqual(self.sql.sql(select.format(source.name)), [(1, 20, 9000)])
 
+    def test_a_deleted_row_stays_deleted_after_its_key_got_another_schema(self) -> None:
+        source = self.server.database("""
+            CREATE TABLE users (id int PRIMARY KEY, name text);
+            INSERT INTO users VALUES (1, 'Kim'), (2, 'gone Lee'), (3, 'gone Park');""")
+        address = f"{self.worker.url}/connectors/{source.name}/config"
+        requests.put(address, json=source.capture(), timeout=PATIENCE_S).raise_for_status()
+        until("the slot is streamed", source.is_streamed)
+        source.sql("ALTER TABLE users ALTER id SET DEFAULT 0; DELETE FROM users WHERE id = 2")
+        source.sql("ALTER TABLE users ALTER id TYPE bigint; DELETE FROM users WHERE id = 3")
+        select = f"SELECT * FROM {source.name}.users"
+        becomes(lambda: self.sql.sql(select), [(1, "Kim")])
+
+        self.hurry(f"{source.name}.public.users")
+        self.is_compacted(f"{source.name}.public.users")
+        self.assertEqual(self.sql.sql(select), [(1, "Kim")])
+
+    def test_a_copy_that_has_missed_compacted_deletes_says_so(self) -> None:
+        source, copy = self.server.database(), self.server.database()
+        source.sql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, ''), (2, 'gone b')")
+        self.capture(source.name, url(source), "--to", url(copy))
+        connector = f"/connectors/capture-{source.name}"
+        soon = {"ottla.exact.copies.keyless.recopy.ms": "1"}
+        address = f"{self.worker.url}{connector}/config"
+        requests.patch(address, json=soon, timeout=PATIENCE_S).raise_for_status()
+        self.worker.call("PUT", f"{connector}.to/stop").raise_for_status()
+        until(
+            "the sink has stopped",
+            lambda: not self.worker.call("GET", f"{connector}.to/status").json()["tasks"],
+        )
+
+        topic = f"capture.{source.name}.public.t"
+        source.sql("DELETE FROM t WHERE id = 2")
+        until("the delete is captured", lambda: any('"op":"d"' in it for it in self.events(topic)))
+        self.hurry(topic)
+        self.is_compacted(topic)
+        self.worker.call("PUT", f"{connector}.to/resume").raise_for_status()
+        status = f"{connector}.to/status"
+        until("the sink says so", lambda: "before they were read" in self.worker.call("GET", status).text)
+
     def test_a_deleted_row_leaves_the_topics_and_stores_of_a_view(self) -> None:
         soon = "SET 'topic.max.compaction.lag.ms'='2000';"
         self.sql.ksql(f"""{soon} CREATE TABLE members (id STRING PRIMARY KEY, city STRING, mail STRING)
@@ -141,8 +181,11 @@ class Erasure(Captured):
         return lake
 
     def stored(self, name: str) -> str:
-        files = (self.place.path / name).rglob("*.parquet")
-        return str([pyarrow.parquet.read_table(file).to_pylist() for file in files])
+        """The rows of all data files, and the entries of all manifests."""
+        folder = self.place.path / name
+        rows = [pyarrow.parquet.read_table(file).to_pylist() for file in folder.rglob("*.parquet")]
+        entries = [list(fastavro.reader(io.BytesIO(file.read_bytes()))) for file in folder.rglob("*.avro")]
+        return str([rows, entries])
 
     def delete(self, lake: Lake, table: str, condition: str, code: int = 0) -> str:
         return self.place.run(
@@ -155,9 +198,10 @@ class Erasure(Captured):
             send(self.node, "guests", [json.dumps({"name": f"guest {number}"})], key=str(number))
         lake.add("guests", "--keep", "latest")
         has(self.delete(lake, "guests", "name = 'guest 7'", code=1), "send a tombstone")
-        send(self.node, "guests", [None], key="7")
+        # The greatest name is also a bound of its file.
+        send(self.node, "guests", [None], key="9")
 
-        until("no file has the row", lambda: "guest 7" not in self.stored("current"))
+        until("no file has the row", lambda: "guest 9" not in self.stored("current"))
         self.assertEqual(len(lake.rows("guests")), 9)
 
     def test_events_are_deleted_by_a_condition_also_those_still_on_their_way(self) -> None:

@@ -7,6 +7,9 @@
 pub const TOPIC_KEY: &str = "ottla.compact.changes";
 /// The header that names the captured table of a change event, as `PREFIX.SCHEMA.TABLE`.
 pub const TABLE_HEADER: &str = "__ottla.table.v1";
+/// The header with the values of an event's key. The key's own bytes have or name its schema, which
+/// changes when a column gets a default or a wider type.
+pub const ROW_HEADER: &str = "__ottla.row.v1";
 /// The header with an event's [`ChangeKind`].
 pub const CHANGE_HEADER: &str = "__ottla.change.v1";
 

@@ -30,7 +30,7 @@ pub mod values;
 mod view;
 
 pub use build_watch::BuildWatch;
-pub use condition::Condition;
+pub use condition::{Condition, FromMicros};
 use error::Span;
 pub use error::{Error, ErrorKind, Result};
 pub use join_gate::{JoinGate, OffsetLookup};

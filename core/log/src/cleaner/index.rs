@@ -135,18 +135,19 @@ impl Indexing {
                     let record = record?;
                     let offset = record.offset(header);
                     if offset >= self.from {
-                        let hash = if self.has_change_events {
-                            changes::identity(map, &record)
+                        let hashes = if self.has_change_events {
+                            changes::identities(map, &record)
                         } else {
-                            record.key.map(|key| map.hash(key))
+                            [record.key.map(|key| map.hash(key)), None]
                         };
-                        keys.extend(hash.map(|hash| (hash, offset)));
+                        keys.extend(hashes.into_iter().flatten().map(|hash| (hash, offset)));
                     }
                 }
 
                 map.prefetch(keys.iter().map(|(hash, _)| *hash));
                 for (hash, offset) in keys.drain(..) {
-                    if map.is_full() {
+                    // A change event has two hashes, and the next pass begins behind it.
+                    if map.is_full() && offset != map.latest_offset() {
                         return Ok(false);
                     }
                     map.put(hash, offset);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::change_events::{ROW_HEADER, TABLE_HEADER};
+use ottla_formats::topic::to_json;
 
 use super::failure::{Failure, Stage, describe_format};
 use super::truncates::{self, is_broadcast_truncate};
@@ -226,7 +228,14 @@ impl Chain {
         }
 
         self.transform(record)?
-            .map(|record| self.serialize(record))
+            .map(|record| {
+                let row = captured_row(&record);
+                let mut produced = self.serialize(record)?;
+                produced
+                    .headers
+                    .extend(row.map(|row| (ROW_HEADER.to_owned(), Some(row.into()))));
+                Ok(produced)
+            })
             .transpose()
     }
 
@@ -483,4 +492,13 @@ impl Conversion {
                 step.failure(self.role.into(), error)
             })
     }
+}
+
+/// Returns the values of the key, if `record` is a change in its captured table's own topic. They
+/// are taken after the transforms, which may have masked them.
+fn captured_row(record: &Record) -> Option<String> {
+    let table = record.headers.iter().rfind(|it| it.key == TABLE_HEADER)?;
+    let key = &record.key;
+    (table.data.value.as_str() == Some(&*record.topic) && !key.value.is_null())
+        .then(|| to_json(key.schema.as_ref(), &key.value))
 }

@@ -61,6 +61,7 @@ pub(crate) const KEYLESS_KEY: &str = "ottla.exact.copies.full.without.key";
 pub(crate) const RECOPY_KEY: &str = "ottla.exact.copies.keyless.recopy.ms";
 /// The field of the offset that has the [`Stored`] state as JSON.
 pub(super) const OFFSET_FIELD: &str = "ottla_copies_v1";
+const MARK_DELAY_MS: i64 = 86_400_000;
 const RETRY: Backoff = Backoff::from_ms(500, 300_000);
 /// A table that a migration has locked is tried again this often.
 const LOCK_RETRY: Duration = Duration::from_secs(1);
@@ -79,6 +80,8 @@ pub(super) struct ExactCopies {
     pub(super) schedule: Schedule,
     /// The slot has a change that the server cannot send, and that only a new slot gets past.
     pub(super) needs_new_slot: bool,
+    /// The topics that are due for a mark behind their deletions.
+    owed_marks: Vec<String>,
     /// The tables at the last check, by topic. A table that cannot be captured is `None`.
     structures: BTreeMap<String, Option<Structure>>,
     /// The tables that are not due, by topic, and by the tables that hold their rows.
@@ -145,6 +148,9 @@ struct Entry {
     /// compaction remove such a row from the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_deletion_ms: Option<i64>,
+    /// When a table with a key first lost a row after its last mark for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unmarked_deletion_ms: Option<i64>,
 }
 
 /// The retry state of a table whose copy has failed or could not start: its failure count and the
@@ -209,6 +215,7 @@ impl ExactCopies {
             by_leaf: HashMap::new(),
             relations: HashMap::new(),
             stale: BTreeMap::new(),
+            owed_marks: Vec::new(),
             altered: BTreeSet::new(),
             copy: None,
             writers: EarlierWriters::default(),
@@ -459,6 +466,7 @@ impl ExactCopies {
         if self.streamed.len() == self.structures.values().flatten().count() {
             settings.context.warn(slot::LOSS_WARNING, None);
         }
+        self.schedule_marks(settings);
         self.schedule = Schedule::after(started);
         Ok(())
     }
@@ -469,6 +477,19 @@ impl ExactCopies {
         let entry = self.stored.tables.get(topic);
         let since_ms = entry.and_then(|entry| entry.first_deletion_ms);
         age_ms_max >= 0 && since_ms.is_some_and(|ms| now_nanos() / 1_000_000 - ms > age_ms_max)
+    }
+
+    /// Has a mark put behind deletions before compaction removes them. Its number tells a reader
+    /// who comes later that events are missing, also if the table never changes again.
+    fn schedule_marks(&mut self, settings: &Settings) {
+        let recopy_ms = Some(settings.config.long(RECOPY_KEY)).filter(|ms| *ms >= 0);
+        let delay_ms = recopy_ms.map_or(MARK_DELAY_MS, |ms| ms.min(MARK_DELAY_MS));
+        let is_old = |ms: &mut i64| now_nanos() / 1_000_000 - *ms > delay_ms;
+        for (topic, entry) in &mut self.stored.tables {
+            if entry.unmarked_deletion_ms.take_if(is_old).is_some() {
+                self.owed_marks.push(topic.clone());
+            }
+        }
     }
 
     /// Returns a status message if a table's snapshot is waiting for an open transaction in the
@@ -497,6 +518,13 @@ impl ExactCopies {
         recent: &VecDeque<u32>,
         parts: &mut CopyContext<'_>,
     ) -> Option<usize> {
+        for table in self
+            .owed_marks
+            .drain(..)
+            .filter_map(|it| self.streamed.get(&it))
+        {
+            table.mark(MarkerKind::Position, None, parts.events);
+        }
         if self
             .copy
             .as_mut()
@@ -742,13 +770,15 @@ impl ExactCopies {
         let Some(table) = self.table_for_change(leaf) else {
             return Ok(());
         };
-        if table.key.is_empty()
-            && operation != "c"
+        if operation != "c"
             && let Some(entry) = self.stored.tables.get_mut(&*table.topic)
         {
-            entry
-                .first_deletion_ms
-                .get_or_insert_with(|| now_nanos() / 1_000_000);
+            let now_ms = || now_nanos() / 1_000_000;
+            if table.key.is_empty() {
+                entry.first_deletion_ms.get_or_insert_with(now_ms);
+            } else if operation == "d" {
+                entry.unmarked_deletion_ms.get_or_insert_with(now_ms);
+            }
         }
 
         let mut emitted = self.try_emit(&table, leaf, operation, rows, parts);

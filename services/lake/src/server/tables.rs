@@ -151,7 +151,8 @@ async fn remove(
         None | Some("false") => {
             lake.remove(&topic).await?;
             format!(
-                "{table} is no longer written. It stays readable, and goes on if the topic is added again."
+                "{table} is no longer written. It stays readable, and goes on if the topic is added again. \
+                 Until then its earlier snapshots stay too, with any rows that were deleted lately."
             )
         }
         Some("true") => {

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use iceberg::spec::{MAIN_BRANCH, SnapshotRef, SnapshotRetention, TableMetadata};
+use iceberg::spec::{MAIN_BRANCH, ManifestFile, SnapshotRef, SnapshotRetention, TableMetadata};
 use ottla_process::now_ms;
 
 use super::file_name::{FileName, HINT, METADATA};
 use super::latest::KeyFile;
-use super::{Table, manifests};
+use super::{Change, Table, manifests};
 use crate::error::Result;
 use crate::warehouse::Warehouse;
 
@@ -101,6 +101,12 @@ impl Table {
     /// retention. It deletes only files that the lake itself wrote, and keeps any that a pending
     /// commit might still add.
     pub(super) async fn sweep(&mut self) -> Result {
+        // The entry of a removed file has the least and the greatest value of each column, and the
+        // current snapshot never expires.
+        if self.manifests.iter().any(ManifestFile::has_deleted_files) {
+            self.commit_snapshot(self.builder(), Change::default())
+                .await?;
+        }
         if !self.expired_snapshots().is_empty() && !self.is_ahead_of_clock() {
             self.commit(self.builder()).await?;
         }

@@ -6,7 +6,7 @@ use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Date32Type, Float32Type, TimestampMicrosecondType};
 use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
-use ottla_sql::{Condition, Type, Value};
+use ottla_sql::{Condition, FromMicros, Type, Value};
 
 use super::latest::cell_value;
 use crate::error::{Error, Result};
@@ -14,28 +14,24 @@ use crate::error::{Error, Result};
 /// A condition, with the columns of a table that it reads.
 pub(super) struct RowFilter {
     condition: Condition,
-    /// The columns that it reads, in the order of [`Condition::columns`].
+    /// The columns that it reads.
     pub(super) schema: SchemaRef,
-    row: Vec<Value>,
+    /// The columns that it could read.
+    columns: Vec<(String, Type)>,
 }
 
 impl RowFilter {
     /// Compiles `text` for a table with this schema. `NOW()` is `now_ms`.
     pub(super) fn new(text: &str, table: &Schema, now_ms: i64) -> Result<Self> {
-        let typed = table
-            .fields()
-            .iter()
-            .filter_map(|field| Some((Arc::clone(field), sql_type(field.data_type())?)));
-        let (fields, types): (Vec<_>, Vec<_>) = typed.unzip();
-        let names = fields.iter().map(|field| field.name().clone());
-        let condition = Condition::new(text, names.zip(types), now_ms).map_err(invalid)?;
+        let typed = table.fields().iter().filter_map(|field| {
+            let column = (field.name().clone(), sql_type(field.data_type())?);
+            Some((Arc::clone(field), column))
+        });
+        let (fields, columns): (Vec<_>, Vec<_>) = typed.unzip();
+        let condition = Condition::new(text, &columns, now_ms).map_err(invalid)?;
 
-        let read = Vec::from_iter(
-            condition
-                .columns()
-                .iter()
-                .map(|at| Arc::clone(&fields[*at])),
-        );
+        let read = (0..fields.len()).filter(|at| condition.reads(*at));
+        let read = Vec::from_iter(read.map(|at| Arc::clone(&fields[at])));
         if read.is_empty() {
             return Err(invalid(
                 "it names no column. `remove --purge` deletes a whole table",
@@ -44,19 +40,18 @@ impl RowFilter {
         Ok(Self {
             condition,
             schema: Arc::new(Schema::new(read)),
-            row: vec![Value::Null; fields.len()],
+            columns,
         })
     }
 
     /// Tells for each row whether the condition is not TRUE. `batch` has the columns of `schema`.
     pub(super) fn others(&mut self, batch: &RecordBatch) -> Result<BooleanArray> {
-        let named = |field: &Arc<Field>| batch.column_by_name(field.name());
-        let columns = Vec::from_iter(self.schema.fields().iter().filter_map(named));
+        let named = |(name, _): &(String, Type)| batch.column_by_name(name);
+        let columns = Vec::from_iter(self.columns.iter().map(named));
         let is_other = |row| {
-            for (at, column) in self.condition.columns().iter().zip(&columns) {
-                self.row[*at] = sql_value(column, row);
-            }
-            Ok(Some(!self.condition.holds(&self.row).map_err(invalid)?))
+            let cell =
+                |at: usize, time| columns[at].map_or(Value::Null, |it| sql_value(it, row, time));
+            Ok(Some(!self.condition.holds(cell).map_err(invalid)?))
         };
         (0..batch.num_rows()).map(is_other).collect()
     }
@@ -94,15 +89,15 @@ fn sql_type(kind: &DataType) -> Option<Type> {
 }
 
 /// Converts a cell to a value of its [`sql_type`].
-fn sql_value(column: &dyn Array, row: usize) -> Value {
-    let all = |array: &dyn Array| Vec::from_iter((0..array.len()).map(|at| sql_value(array, at)));
+fn sql_value(column: &dyn Array, row: usize, time: FromMicros) -> Value {
+    let all =
+        |array: &dyn Array| Vec::from_iter((0..array.len()).map(|at| sql_value(array, at, time)));
     match column.data_type() {
         _ if column.is_null(row) => Value::Null,
         DataType::Float32 => Value::Float64(column.as_primitive::<Float32Type>().value(row).into()),
         DataType::Date32 => Value::Date(column.as_primitive::<Date32Type>().value(row)),
         DataType::Timestamp(..) => {
-            let us = column.as_primitive::<TimestampMicrosecondType>().value(row);
-            Value::Timestamp(us.div_euclid(1_000))
+            time(column.as_primitive::<TimestampMicrosecondType>().value(row))
         }
         DataType::List(_) => Value::Array(all(&column.as_list::<i32>().value(row))),
         DataType::Map(..) => {
@@ -112,7 +107,7 @@ fn sql_value(column: &dyn Array, row: usize) -> Value {
         }
         DataType::Struct(_) => {
             let members = column.as_struct().columns().iter();
-            Value::Struct(members.map(|member| sql_value(member, row)).collect())
+            Value::Struct(members.map(|member| sql_value(member, row, time)).collect())
         }
         _ => cell_value(column, row),
     }

@@ -83,7 +83,7 @@ pub(super) async fn write(
     for (spec, file) in added {
         counts.add_file(&file, Arc::clone(schema), table.spec(spec)?);
         output
-            .writer_for(spec, &file)
+            .writer_for(spec, &file, false)
             .await?
             .add_file(file, UNASSIGNED_SEQUENCE_NUMBER)?;
     }
@@ -106,7 +106,7 @@ pub(super) async fn write(
         .filter(|manifest| manifest.has_added_files() || manifest.has_existing_files())
     {
         let spec = manifest.partition_spec_id;
-        let is_merged = merges_small && is_small(manifest);
+        let is_merged = merges_small && is_small(manifest) || manifest.has_deleted_files();
         let may_change = is_merged || removed.values().any(|content| *content == manifest.content);
         let entries = if may_change {
             live_entries(&table.home.warehouse, manifest).await?
@@ -124,11 +124,14 @@ pub(super) async fn write(
         }
 
         for entry in entries {
-            let writer = output.writer_for(spec, &entry.data_file).await?;
+            let is_removed = removed.contains_key(entry.file_path());
+            let writer = output
+                .writer_for(spec, &entry.data_file, is_removed)
+                .await?;
             let file = entry.data_file;
             let added_by = entry.snapshot_id.unwrap_or(0);
             let sequence = entry.sequence_number.unwrap_or(0);
-            if removed.contains_key(file.file_path()) {
+            if is_removed {
                 counts.remove_file(&file, Arc::clone(schema), table.spec(spec)?);
                 writer.add_delete_file(file, sequence, entry.file_sequence_number)?;
             } else {
@@ -180,16 +183,26 @@ struct RollingManifestWriter<'a> {
     snapshot_id: i64,
     schema: &'a SchemaRef,
     entries_max: usize,
-    /// The open manifests, by partition spec and by whether they list data files.
-    open: HashMap<(i32, bool), (ManifestWriter, usize)>,
+    /// The open manifests, by partition spec, by whether they list data files, and by whether those
+    /// are removed. The next snapshot can then leave out the removed files without a rewrite.
+    open: HashMap<(i32, bool, bool), (ManifestWriter, usize)>,
     written: Vec<ManifestFile>,
 }
 
 impl RollingManifestWriter<'_> {
     /// Returns the manifest writer that takes this file's entry, starting a new manifest if the
     /// open one is full.
-    async fn writer_for(&mut self, spec: i32, file: &DataFile) -> Result<&mut ManifestWriter> {
-        let key = (spec, file.content_type() == DataContentType::Data);
+    async fn writer_for(
+        &mut self,
+        spec: i32,
+        file: &DataFile,
+        is_removed: bool,
+    ) -> Result<&mut ManifestWriter> {
+        let key = (
+            spec,
+            file.content_type() == DataContentType::Data,
+            is_removed,
+        );
         if let Entry::Occupied(open) = self.open.entry(key)
             && open.get().1 == self.entries_max
         {
