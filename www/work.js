@@ -46,13 +46,15 @@ const ownIds = () => JSON.parse(sessionStorage.getItem(OWN) ?? "[]");
 
 /**
  * Returns the saved work on a lesson or scenario: this tab's first, then the others' from the newest.
+ * Returns nothing if the browser does not answer in time.
  * @param {string} subject
- * @returns {Promise<Work[]>}
+ * @returns {Promise<Work[] | undefined>}
  */
 export async function readWork(subject) {
   const read = migrate().then(() => transact("readonly", (store) => store.getAll(entriesOf(subject))));
-  /** @type {Entry[]} */
-  const entries = await Promise.race([read, new Promise((resolve) => setTimeout(resolve, PATIENCE_MS, []))]);
+  /** @type {Entry[] | undefined} */
+  const entries = await Promise.race([read, new Promise((resolve) => setTimeout(resolve, PATIENCE_MS))]);
+  if (!entries) return undefined;
   const own = ownIds();
   entries.sort((a, b) => own.indexOf(b.work[0]) - own.indexOf(a.work[0]) || b.savedAt - a.savedAt);
   return entries.filter((entry) => entry.version === VERSION).map((entry) => entry.work);

@@ -33,7 +33,7 @@ async function check(browser, url, lang, viewport) {
   // A lesson, a group that has read, and a record and then a frame that somebody looks at.
   await tab(0);
   await dock(0);
-  await page.locator(".lessons button").first().click();
+  await page.locator(".lessons button", { hasText: /로그와 오프셋|The log and its offsets/ }).click();
   await page.locator(".topic:not(.internal)").waitFor({ state: "attached" });
   await dock(2);
   await produce(page, "exam-topic", ["one", "two", "three"]);

@@ -53,7 +53,7 @@ await Cluster.run({}, async (cluster) => {
   }
   await attached.locator(".say").getByText("slow one is 2,000 records behind").waitFor();
   assert.deepEqual(await attached.locator(".ranking button span").allTextContents(), ["slow one", "audit", "reports", "orders", "payments"]);
-  assert.match(await attached.locator(".topic").first().textContent(), /^reports/);
+  assert.match(await attached.locator(".topic").first().textContent(), /^topicreports/);
   await attached.screenshot({ path: join(SHOTS, "attached-lag-1440-en.png") });
   await attached.locator(".panes button").nth(2).click();
   await attached.locator(".lags .types").getByText(`localhost:${bootstrap.split(":")[1]}`).click();

@@ -12,7 +12,7 @@ import { serve } from "./serve.mjs";
 /** What belongs to the machine around a cluster, which a tab does not have, and what it says then. */
 const ELSEWHERE = [
   [/^docker-compose .* up/, "이미 실행 중입니다"],
-  [/zookeeper-server-start\.sh/, "주키퍼는 브로커에 들어 있고"],
+  [/zookeeper-server-start\.sh/, "주키퍼의 일은 컨트롤러가 하고"],
   [/kafka-server-start\.sh/, "이미 실행 중입니다"],
   [/^pip /, "Requirement already satisfied"],
   [/^scalac? /, "command not found"],

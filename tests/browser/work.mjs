@@ -179,6 +179,19 @@ const TESTS = {
     await notices(page, "refuses to save this cluster");
   },
 
+  async "a browser that does not answer"(page) {
+    await echo(page, "slow");
+    await page.addInitScript(() => {
+      if (sessionStorage.getItem("stalls")) IDBFactory.prototype.open = () => /** @type {IDBOpenDBRequest} */ ({});
+    });
+    await page.evaluate(() => sessionStorage.setItem("stalls", "yes"));
+    await page.reload();
+    await notices(page, "has not read your saved work");
+    await page.evaluate(() => sessionStorage.removeItem("stalls"));
+    await page.reload();
+    await prints(page, "slow");
+  },
+
   async "the work of 0.1"(page) {
     await echo(page, "of-old");
     await page.locator(".util .copy").click();

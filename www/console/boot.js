@@ -26,6 +26,18 @@ document.documentElement.lang = setting("lang", navigator.language.startsWith("k
 document.documentElement.dataset.theme = setting("theme", isDark ? ["dark", "light"] : ["light", "dark"]);
 history.replaceState(null, "", address.pathname + address.search);
 
+// The second click of a double click would repeat an action, or meet the button that has taken
+// its place, as Stop takes that of Run.
+addEventListener(
+  "click",
+  (event) => {
+    if (event.detail < 2 || !(event.target instanceof Element) || !event.target.closest("button.go, button.danger")) return;
+    event.preventDefault();
+    event.stopPropagation();
+  },
+  { capture: true },
+);
+
 import(absolute("console.js"))
   .then((program) => program.default({ module_or_path: absolute("console_bg.wasm") }))
   .catch((error) => {

@@ -52,6 +52,17 @@ export const gate = {
     assert.deepEqual(await visitor.page.locator(".results td").allTextContents(), ["1"]);
     assert.match(await visitor.page.locator(".cm-content").innerText(), /^INSERT INTO tips/);
   },
+
+  "a double click runs or stops a script once": async (visitor, cluster) => {
+    await cluster.rest("sql", "POST /ksql", { ksql: "CREATE STREAM taps (id INT) WITH (KAFKA_TOPIC='taps', VALUE_FORMAT='JSON', PARTITIONS=1);" });
+    await visitor.open("sql", { q: "INSERT INTO taps VALUES (1); INSERT INTO taps VALUES (2); PRINT taps FROM BEGINNING; SHOW TABLES;" });
+    await visitor.control("Run").dblclick({ delay: 60 });
+    await visitor.sees("Running · 2 rows");
+    await visitor.control("Stop").dblclick({ delay: 60 });
+    await visitor.sees("Stopped · 2 rows");
+    await visitor.sees("The script has ended with 1 statement not run.");
+    await visitor.sent(2);
+  },
 };
 
 /** @type {Tests} */

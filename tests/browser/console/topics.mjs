@@ -264,6 +264,26 @@ export const gate = {
     await until("the deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("made.here"));
   },
 
+  async "a dialog leaves a topic alone that was made again"(visitor, cluster) {
+    await cluster.tool("kafka-topics --create --topic twice");
+    await visitor.openLoaded("topic", { name: "twice", tab: "settings" });
+    await visitor.press("Delete topic");
+    await cluster.tool("kafka-topics --delete --topic twice");
+    await cluster.tool("kafka-topics --create --topic twice");
+    await visitor.page.keyboard.type("twice\n");
+    await visitor.sees(/deleted and made again meanwhile/);
+    await visitor.sent(0);
+    await cluster.tool("kafka-topics --delete --topic twice");
+  },
+
+  async "a search of fields counts the text that is no JSON"(visitor, cluster) {
+    await cluster.tool("kafka-console-producer --topic cut", { input: '{"code":"410"\n{"code":"036"}' });
+    await visitor.open("topic", { name: "cut", in: "field", q: "code < 500" });
+    await visitor.row("036").waitFor();
+    await visitor.sees(/1 record could not be decoded, and may match too/);
+    await cluster.tool("kafka-topics --delete --topic cut");
+  },
+
   async "a busy page loses no key"(visitor, cluster) {
     await visitor.openLoaded("topics");
     await visitor.reach(visitor.control("Create topic"));

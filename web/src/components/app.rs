@@ -31,7 +31,7 @@ use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media, window};
 use crate::infra::frame::now_ms;
 use crate::infra::resize::Watch;
 use crate::infra::store::Store;
-use crate::infra::work::Work;
+use crate::infra::work::{NoAnswer, Work};
 use crate::infra::worker::{Arrival, Engine};
 use crate::infra::{document, files, keys};
 use crate::layout::Room;
@@ -186,7 +186,7 @@ pub enum Msg {
     /// The browser has gone to another address of this page.
     Navigated,
     /// The saved work of the world with this serial number.
-    Found(u32, Option<Work>),
+    Found(u32, Result<Option<Work>, NoAnswer>),
     /// It is time to save the work.
     Save,
     /// Whether the browser has stored the work.

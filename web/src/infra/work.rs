@@ -28,6 +28,10 @@ pub struct Work {
     merged: Vec<f64>,
 }
 
+/// The browser has not read its database in time. What that holds stays for the next opening.
+#[derive(Clone, Copy, Debug)]
+pub struct NoAnswer;
+
 impl Work {
     pub(crate) fn new(is_trusted: bool) -> Self {
         Self {
@@ -42,9 +46,16 @@ impl Work {
 
     /// Reads the saved work on `subject`. Its current branch is that of this tab, or else the
     /// newest.
-    pub(crate) async fn read(subject: String) -> Option<Self> {
-        let entries = call_script("readWork", &subject.as_str().into()).await;
-        let entries = entries.ok()?.dyn_into::<Array>().ok()?;
+    pub(crate) async fn read(subject: String) -> Result<Option<Self>, NoAnswer> {
+        // A browser that refuses the database has saved nothing, and the first save says so.
+        let Ok(entries) = call_script("readWork", &subject.as_str().into()).await else {
+            return Ok(None);
+        };
+        let entries = entries.dyn_into().map_err(|_| NoAnswer)?;
+        Ok(Self::merge(subject, entries))
+    }
+
+    fn merge(subject: String, entries: Array) -> Option<Self> {
         let mut entries = entries.into_iter().filter_map(|entry| {
             let entry = entry.unchecked_into::<Array>();
             let branches = Branches::from_text(&entry.get(1).as_string()?)?;

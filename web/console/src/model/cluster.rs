@@ -1,7 +1,7 @@
 //! Brokers and topics, as Metadata has them.
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataResponse;
+use ottla_protocol::{ErrorCode, Uuid};
 
 /// The cluster metadata that the console shows: the cluster id, the unfenced brokers and the
 /// topics.
@@ -27,6 +27,7 @@ pub(crate) struct Broker {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Topic {
     pub name: String,
+    pub id: Uuid,
     pub error: ErrorCode,
     pub is_internal: bool,
     /// By index.
@@ -65,6 +66,7 @@ impl From<MetadataResponse> for Cluster {
             let error = ErrorCode::of(topic.error_code);
             Topic {
                 name,
+                id: topic.topic_id,
                 error,
                 is_internal: topic.is_internal,
                 partitions,

@@ -271,6 +271,7 @@ mod tests {
             in_sync: vec![1],
         }];
         let topics = vec![Topic {
+            id: Default::default(),
             name: "t".into(),
             error: ErrorCode::None,
             is_internal: false,

@@ -50,6 +50,12 @@ impl Results {
     /// Adds one line of a `/query-stream` response to the SQL results. Fails if the line is
     /// malformed, or is the server's report that the query failed.
     pub(crate) fn take(&mut self, kind: Kind, line: &str) -> Result<(), String> {
+        if kind == Kind::Print
+            && (line.starts_with("Key format") || line.starts_with("Value format"))
+        {
+            self.notes.push(line.to_owned());
+            return Ok(());
+        }
         if kind == Kind::Print && !line.starts_with('{') {
             self.columns = vec![("PRINT".to_owned(), String::new())];
             self.add(

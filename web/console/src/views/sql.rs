@@ -67,11 +67,22 @@ pub(super) fn Sql() -> Html {
             _ => fragment([
                 editor(&script, sources, &run, start, stop),
                 run.outputs.borrow().iter().map(output).collect(),
+                when(run.unrun.get() > 0, || unrun(run.unrun.get())),
             ]),
         };
         fragment([tabs(&route, "tab", &names), open])
     });
     page("SQL", None, Html::default(), body)
+}
+
+/// Says that the last `count` statements of the script have not run.
+fn unrun(count: usize) -> Html {
+    let statements = format::count_with_noun(count, "문", "statement");
+    let sentence = t!(
+        "나머지 {statements}는 실행하지 않았습니다.",
+        "The script has ended with {statements} not run."
+    );
+    el("p", "", [text(sentence)])
 }
 
 /// Builds the JSON body of a `/ksql` request for the statement.

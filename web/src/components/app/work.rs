@@ -10,7 +10,7 @@ use super::{App, Msg, Pane, REDUCED_MOTION};
 use crate::i18n::shared;
 use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media};
 use crate::infra::frame::now_ms;
-use crate::infra::work::{self, Work};
+use crate::infra::work::{self, NoAnswer, Work};
 use crate::lessons::lesson_start_us;
 use crate::playground::{Guide, Input, Recorded};
 use crate::setups::Setup;
@@ -100,11 +100,17 @@ impl App {
     }
 
     /// Begins the world that was opened, from the visitor's saved `work` on it if there is any.
-    pub(super) fn resume(&mut self, ctx: &Context<Self>, serial: u32, work: Option<Work>) {
+    pub(super) fn resume(
+        &mut self,
+        ctx: &Context<Self>,
+        serial: u32,
+        work: Result<Option<Work>, NoAnswer>,
+    ) {
         if serial != self.saving.serial {
             return;
         }
-        if let Some(mut work) = work {
+        let is_unread = work.is_err();
+        if let Ok(Some(mut work)) = work {
             let branches = work.branches.take();
             self.recording = branches.map(|branches| (branches.to_text(), work.rewound_us));
             self.resumes = true;
@@ -112,6 +118,12 @@ impl App {
             self.drop_link();
         }
         self.begin(ctx);
+        if is_unread {
+            self.notify(
+                "브라우저가 저장된 작업을 아직 읽지 못했습니다. 페이지를 다시 열면 다시 읽습니다.",
+                "The browser has not read your saved work in time. Reload the page to get it back.",
+            );
+        }
     }
 
     /// Deletes the work on the open lesson or scenario, and begins it anew.

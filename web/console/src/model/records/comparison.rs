@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
+use ottla_formats::decimal;
 use ottla_formats::json::Json;
 
 use super::content::Side;
@@ -72,6 +73,11 @@ impl Comparison {
             },
             rest,
         ))
+    }
+
+    /// Tells whether it compares a field, and not the whole key or value.
+    pub(crate) fn names_field(&self) -> bool {
+        !self.path.is_empty()
     }
 
     /// Tells whether a key's or value's text, read as JSON or else as one string, satisfies the
@@ -208,16 +214,11 @@ fn quoted(text: &str) -> Option<(String, &str)> {
 fn compare(field: &Json, literal: &Json) -> Option<Ordering> {
     match (field, literal) {
         (Json::Number(a), Json::Number(b)) => Some(a.to_decimal()?.cmp(&b.to_decimal()?)),
-        // Protobuf's JSON has its 64-bit integers in strings.
-        (Json::String(a), Json::Number(_)) => compare(
-            &Json::parse(a).ok().filter(|a| a.as_number().is_some())?,
-            literal,
-        ),
+        // Protobuf's JSON has its 64-bit integers in strings, and codes have leading zeros.
+        (Json::String(a), Json::Number(b)) => Some(decimal::parse(a).ok()?.cmp(&b.to_decimal()?)),
         (Json::String(a), Json::String(b)) => Some(a.cmp(b)),
-        (Json::Number(_) | Json::Bool(_), Json::String(b)) => compare(
-            field,
-            &Json::parse(b).ok().filter(|b| b.as_str().is_none())?,
-        ),
+        (Json::Number(_), Json::String(_)) => compare(literal, field).map(Ordering::reverse),
+        (Json::Bool(a), Json::String(b)) => (b.parse() == Ok(*a)).then_some(Equal),
         _ => (field == literal).then_some(Equal),
     }
 }
@@ -229,7 +230,7 @@ mod tests {
     #[test]
     fn a_search_matches_or_does_not_or_is_refused() {
         let record = r#"{"status":"PAID","total":12,"items":[{"sku":"A"},{"sku":"B"}],"tags":["x"],
-            "container.id":7,"by":"O'Neil and co","home town":"\uc11c\uc6b8 north"}"#;
+            "code":"036","container.id":7,"by":"O'Neil and co","home town":"\uc11c\uc6b8 north"}"#;
         let cases = [
             (
                 Ok(true),
@@ -238,6 +239,10 @@ mod tests {
             (
                 Ok(true),
                 "total = '12'; total < \"13\"; tags = x; container.id = 7; $['container.id'] = 7; by = 'O''Neil and co'; home town = 서울 north",
+            ),
+            (
+                Ok(true),
+                "code = 36; code < 100; code = 036; code = '036'; total = 012",
             ),
             (
                 Ok(false),

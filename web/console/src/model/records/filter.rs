@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use ottla_formats::json::Json;
 use ottla_record::Record;
 
 use regex_lite::{Regex, RegexBuilder};
@@ -59,11 +60,20 @@ impl Filter {
             Self::InHeader(_) => false,
             Self::Fields(all) => all.iter().any(|comparison| comparison.side == *side),
         };
+        let not_json = || t!("JSON이 아닙니다.", "They are not JSON.");
         let mut sides = Side::BOTH.into_iter().filter(is_searched);
         sides.find_map(|side| match (reading.content(record, side), self) {
             (Content::Bytes(_, Some(reason)), _) => Some(reason),
-            (Content::Bytes(..), Self::Fields(_)) => {
-                Some(t!("JSON이 아닙니다.", "They are not JSON."))
+            (Content::Bytes(..), Self::Fields(_)) => Some(not_json()),
+            (Content::Text(text), Self::Fields(all)) => {
+                let has_field = all.iter().any(|it| it.side == side && it.names_field());
+                (has_field && Json::parse(&*text).is_err()).then(not_json)
+            }
+            // Other encodings share only ASCII with UTF-8.
+            (Content::Bytes(..), Self::Anywhere(part) | Self::InValue(part))
+                if side == Side::Value && !part.is_ascii() =>
+            {
+                Some(t!("UTF-8 텍스트가 아닙니다.", "This is no UTF-8 text."))
             }
             _ => None,
         })

@@ -18,6 +18,8 @@ pub(super) struct Run {
     /// The outputs of the statements that have begun.
     pub outputs: RefCell<Vec<Output>>,
     pub is_running: Cell<bool>,
+    /// The number of statements that a stop or a failure has left out.
+    pub unrun: Cell<usize>,
     /// The statements that have not begun, the next one last.
     waiting: RefCell<Vec<Statement>>,
     is_redraw_due: Cell<bool>,
@@ -39,11 +41,12 @@ impl Run {
     /// Creates the idle state for running the SQL editor's script. `redraw` renders the view again
     /// when that state changes.
     pub(super) fn new(redraw: UseForceUpdateHandle) -> Self {
-        let (session, outputs, is_running, waiting, is_redraw_due) = Default::default();
+        let (session, outputs, is_running, unrun, waiting, is_redraw_due) = Default::default();
         Self {
             session,
             outputs,
             is_running,
+            unrun,
             waiting,
             is_redraw_due,
             redraw,
@@ -60,6 +63,7 @@ impl Run {
     /// statements.
     pub(super) fn begin(self: &Rc<Self>, script: &str) -> impl Future<Output = ()> + use<> {
         self.outputs.take();
+        self.unrun.take();
         self.is_running.set(true);
         self.waiting
             .replace(statements(script).into_iter().rev().collect());
@@ -77,12 +81,16 @@ impl Run {
     /// Drops the statements that have not begun. Returns true if the running one is a query, which
     /// the caller then aborts. Any other statement shows its outcome.
     pub(super) fn stop(&self) -> bool {
-        self.waiting.take();
+        self.drop_waiting();
         let is_query = !self.is_changing();
         if is_query {
             self.end();
         }
         is_query
+    }
+
+    fn drop_waiting(&self) {
+        self.unrun.update(|unrun| unrun + self.waiting.take().len());
     }
 
     /// Runs the waiting statements in order, until one fails.
@@ -116,6 +124,7 @@ impl Run {
             }
 
             if has_failed {
+                self.drop_waiting();
                 break;
             }
             self.session.borrow_mut().apply(&statement);

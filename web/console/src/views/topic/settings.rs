@@ -46,11 +46,11 @@ pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
         ),
         danger_button(
             t("토픽 비우기", "Empty topic"),
-            destroys(delete_records_dialog(topic)),
+            destroys(delete_records_dialog(Rc::clone(topic))),
         ),
         danger_button(
             t("토픽 삭제", "Delete topic"),
-            destroys(delete_topic_dialog(topic.name.clone())),
+            destroys(delete_topic_dialog(Rc::clone(topic))),
         ),
     ];
 
@@ -71,11 +71,11 @@ struct AddPartitionsProps {
 /// Renders the dialog for increasing a topic's partition count.
 #[component]
 fn AddPartitions(AddPartitionsProps { topic, on_close }: &AddPartitionsProps) -> Html {
-    let name = topic.name.clone();
+    let shown = Rc::clone(topic);
     let now = topic.partitions.len();
     let typed = use_state(|| (now + 1).to_string());
     let count = parse_positive::<i32>(&typed);
-    let command = topics_command("--alter", &name);
+    let command = topics_command("--alter", &topic.name);
     let field = Field::for_state(t("늘린 뒤의 파티션 수", "Partitions in all"), &typed).error(count.clone().err()).hint(t!(
         "지금은 {now}개입니다. 다시 줄일 수 없고, 같은 키가 이제부터 다른 파티션으로 갈 수 있습니다.",
         "It has {now} now. They cannot be taken away again, and a key may go to another partition from now on."
@@ -84,11 +84,24 @@ fn AddPartitions(AddPartitionsProps { topic, on_close }: &AddPartitionsProps) ->
     html! {
         <Change title={t("파티션 늘리기", "Add partitions")} verb={t("늘리기", "Add")} ready={count.is_some()} {on_close}
             command={command.option("--partitions", typed.trim())}
-            run={action(move || add_partitions(name.clone(), count.unwrap_or(0)))}>{ field.text() }</Change>
+            run={action(move || add_partitions(Rc::clone(&shown), count.unwrap_or(0)))}>{ field.text() }</Change>
     }
 }
 
-async fn add_partitions(topic: String, count: i32) -> Outcome<()> {
+/// Fetches the topic that a dialog shows. Fails if another one has taken its name since.
+async fn same_topic(shown: &Topic) -> Outcome<Topic> {
+    let topic = kafka::topic(&shown.name).await?;
+    if topic.id != shown.id {
+        return Err(Problem::Invalid(t!(
+            "이 토픽은 그 사이에 삭제되고 다시 생성되었습니다. 아무것도 바꾸지 않았습니다.",
+            "This topic has been deleted and made again meanwhile. Nothing was changed."
+        )));
+    }
+    Ok(topic)
+}
+
+async fn add_partitions(shown: Rc<Topic>, count: i32) -> Outcome<()> {
+    let topic = same_topic(&shown).await?.name;
     let topics = vec![CreatePartitionsTopic {
         name: (&topic).into(),
         count,
@@ -110,11 +123,10 @@ async fn add_partitions(topic: String, count: i32) -> Outcome<()> {
 }
 
 /// Builds the confirmation dialog that deletes all records of the topic.
-fn delete_records_dialog(topic: &Topic) -> ConfirmDialog {
-    let name = topic.name.clone();
+fn delete_records_dialog(topic: Rc<Topic>) -> ConfirmDialog {
     let partitions = topic.partitions.iter().map(|partition| {
         Json::object([
-            ("topic", name.as_str().into()),
+            ("topic", topic.name.as_str().into()),
             ("partition", i64::from(partition.index).into()),
             ("offset", kafka::LATEST.into()),
         ])
@@ -130,13 +142,17 @@ fn delete_records_dialog(topic: &Topic) -> ConfirmDialog {
         t!("토픽 비우기", "Empty the topic"),
         t("비우기", "Empty"),
         command,
-        action(move || with_fresh_lag(delete_records(name.clone()))),
+        action(move || with_fresh_lag(delete_records(Rc::clone(&topic)))),
     )
 }
 
-/// Deletes all records of the topic `name`, with a DeleteRecords request to each partition leader.
-async fn delete_records(name: String) -> Outcome<()> {
-    let all = kafka::topic(&name).await?.partitions;
+/// Deletes all records of the topic, with a DeleteRecords request to each partition leader.
+async fn delete_records(shown: Rc<Topic>) -> Outcome<()> {
+    let Topic {
+        name,
+        partitions: all,
+        ..
+    } = same_topic(&shown).await?;
     for leader in BTreeSet::from_iter(all.iter().map(|partition| partition.leader)) {
         if leader < 0 {
             return Err(Problem::from_kafka_error(
@@ -183,19 +199,20 @@ async fn delete_records(name: String) -> Outcome<()> {
 }
 
 /// Builds the confirmation dialog that deletes the topic.
-fn delete_topic_dialog(name: String) -> ConfirmDialog {
-    let command = topics_command("--delete", &name);
+fn delete_topic_dialog(topic: Rc<Topic>) -> ConfirmDialog {
+    let command = topics_command("--delete", &topic.name);
     ConfirmDialog::new(
         t!("토픽 삭제", "Delete the topic"),
         t("삭제", "Delete"),
         command,
-        action(move || with_fresh_lag(delete(name.clone()))),
+        action(move || with_fresh_lag(delete(Rc::clone(&topic)))),
     )
     .then(Route::to("topics"))
 }
 
 /// Deletes the topic from the cluster.
-async fn delete(topic: String) -> Outcome<()> {
+async fn delete(shown: Rc<Topic>) -> Outcome<()> {
+    let topic = same_topic(&shown).await?.name;
     let topic_names = vec![(&topic).into()];
     let timeout_ms = kafka::CHANGE_TIMEOUT_MS;
     let request = DeleteTopicsRequest {
