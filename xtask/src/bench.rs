@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::parts::connectors::debezium;
-use crate::parts::operations::{beside_kafka, python_with, with_stores};
+use crate::parts::operations::{beside_kafka, python_with, readers, with_stores};
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, run};
 use crate::suites::WHOLE;
@@ -38,6 +38,7 @@ pub const HELP: &str = "Benchmarks:
   bench --first-record  from `ottla test` to a record consumed in a group, beside Apache Kafka
   bench --last-records  `ottla tail` on a small and a large topic
   bench --migrate       the last verification, and the CPU of `ottla migrate` beside Java's MirrorMaker
+  bench --views         a change in a materialized view: among ten times the rows, and on TPC-H beside Flink
   bench --instructions  the instructions and allocations for one replicated record, by stage
   bench --limit [--rounds N] [--only 'one node'|'three replicas']
                         the CPU of writes, reads and replication as multiples of their system calls, with a chart
@@ -83,6 +84,7 @@ pub fn bench(arguments: &[&str]) -> Outcome {
                 BENCH_MAX,
             )
         },
+        "--views" => views,
         "--worker" => worker::bench,
         _ => return broker(arguments),
     };
@@ -172,10 +174,22 @@ fn migrate(binary: &Path) -> Outcome {
 
 fn sql(binary: &Path, arguments: &[&str]) -> Outcome {
     require(&[KCAT, TIME])?;
-    tools::jars("flink-2.2.0", "tests/fixtures/peers/flink.xml")?;
+    flink()?;
     let mut bench = python_with(binary, "env", "sql_bench")?;
     bench.arg(binary).args(arguments);
     run(bench, BENCH_MAX)
+}
+
+fn views(binary: &Path, arguments: &[&str]) -> Outcome {
+    flink()?;
+    readers()?;
+    let mut bench = python_with(binary, "env", "views_bench")?;
+    bench.args(arguments).env("OTTLA_ENGINES", tools::folder());
+    run(bench, BENCH_MAX)
+}
+
+fn flink() -> Outcome {
+    tools::jars("flink-2.2.0", "tests/fixtures/peers/flink.xml")
 }
 
 fn run_driver(name: &str, binary: &Path, arguments: &[&str]) -> Outcome {

@@ -57,7 +57,7 @@ pub fn views(given: &Given) -> Outcome {
 
 /// TPC-H on two servers, and then further generated views.
 pub fn views_deep(given: &Given) -> Outcome {
-    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
+    readers()?;
     let mut test = unittest("env OTTLA_TEST_PATIENCE=300", "views_deep")?;
     test.env("OTTLA_ENGINES", tools::folder());
     run(test, given.limit)?;
@@ -72,7 +72,7 @@ pub fn views_deep(given: &Given) -> Outcome {
 /// triggers that release 0.1.1 has left in a database.
 pub fn capture_deep(given: &Given) -> Outcome {
     capture_expiry(given)?;
-    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
+    readers()?;
     let launcher = format!("env OTTLA_TEST_SEED={} OTTLA_TEST_SECONDS=600", given.seed);
     let mut test = unittest(&launcher, "capture_generated current_rows capture_upgrade")?;
     test.env("OTTLA_ENGINES", tools::folder());
@@ -153,7 +153,7 @@ pub fn migration_deep(given: &Given) -> Outcome {
 
 pub fn engines(given: &Given) -> Outcome {
     super::lake::spark()?;
-    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
+    readers()?;
     let mut test = unittest(&format!("env OTTLA_TEST_SEED={}", given.seed), "values")?;
     test.env("OTTLA_ENGINES", tools::folder());
     run(test, given.limit)
@@ -319,6 +319,11 @@ pub fn python_with(binary: &Path, launcher: &str, module_and_arguments: &str) ->
     );
     test.env("OTTLA_BIN", binary);
     Ok(test)
+}
+
+/// Installs the other programs that read the lake. Their DuckDB also generates TPC-H.
+pub fn readers() -> Outcome {
+    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))
 }
 
 fn binary() -> Outcome<PathBuf> {
