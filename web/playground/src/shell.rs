@@ -126,6 +126,7 @@ pub struct Terminal {
     partial: String,
     /// The file that is edited in it.
     editor: Option<EditorView>,
+    editors: u32,
     /// Lines that were typed while its program wanted none, or pasted together.
     ahead: VecDeque<Line>,
     feeding: Feeding,
@@ -180,6 +181,7 @@ impl Terminal {
             exit_code: None,
             partial: String::new(),
             editor: None,
+            editors: 0,
             ahead: VecDeque::new(),
             readings: Vec::new(),
             ran: Vec::new(),

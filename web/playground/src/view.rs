@@ -267,6 +267,8 @@ pub struct TerminalView {
 pub struct EditorView {
     pub path: String,
     pub text: String,
+    /// Counts the terminal's editors, since one may open the same file as the last has just closed.
+    pub number: u32,
 }
 
 /// A line of a terminal.

@@ -27,6 +27,11 @@ const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(1);
 pub(super) const TABLE_WRITES_MIN: usize = 4_096;
 /// The number of new tables that are compacted together.
 const NEW_TABLES: u8 = 8;
+/// The first level holds [`NEW_TABLES`] tables of this size, and each compaction of new tables
+/// rewrites it whole. With the database's default, that would be all of a store up to 512 MiB.
+const TABLE_BYTES: u64 = 4 << 20;
+/// How much larger the second level is than the first, and each further one than the last.
+const LEVEL_RATIOS: [f32; 2] = [4.0, 8.0];
 /// The number of uncompacted tables from which writes go through the journal, which can stall a
 /// writer.
 const NEW_TABLES_MAX: usize = 20;
@@ -268,13 +273,16 @@ impl Contents {
 pub(super) fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
     let is_new = !database.keyspace_exists(name);
     let keyspace = database.keyspace(name, || {
-        let compaction = Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES));
+        let compaction = Leveled::default()
+            .with_l0_threshold(NEW_TABLES)
+            .with_table_target_size(TABLE_BYTES)
+            .with_level_ratio_policy(LEVEL_RATIOS.into());
         // A whole filter or index outgrows a shard of the block cache, and is then read again for
         // each key. In a flushed memtable they are small, and the database pins them.
         let partitioned = || PartitioningPolicy::new([false, true]);
         KeyspaceCreateOptions::default()
             .max_memtable_size(MEMTABLE_BYTES)
-            .compaction_strategy(compaction)
+            .compaction_strategy(Arc::new(compaction))
             .filter_block_partitioning_policy(partitioned())
             .index_block_partitioning_policy(partitioned())
     })?;

@@ -372,7 +372,12 @@ impl Terminal {
         };
         let found = self.find_target(world, files, path);
         let (path, text) = found.unwrap_or_else(|| (self.resolve(files, path), String::new()));
-        self.editor = Some(EditorView { path, text });
+        self.editors += 1;
+        self.editor = Some(EditorView {
+            path,
+            text,
+            number: self.editors,
+        });
     }
 
     /// Closes the editor and writes `text` to its file. With `None` the file stays as it was.

@@ -388,7 +388,7 @@ impl App {
 
         self.editing.file.take_if(|file| file.terminal.is_some());
         self.editing.asked.clone_from(&asked);
-        if let Some((terminal, EditorView { path, text })) = asked {
+        if let Some((terminal, EditorView { path, text, .. })) = asked {
             // A link may have left another's version of the visitor's file open.
             let text = match self.store.text(&path) {
                 Some(stored) if self.is_user_file(&path) => stored.to_owned(),
