@@ -161,7 +161,7 @@ export const views = {
   "group-members": (visitor) => visitor.openLoaded("group", { name: "live", tab: "members" }),
   "group-reset": async (visitor) => {
     await visitor.open("group", { name: "billing" });
-    await visitor.click(/Reset offsets|Offset 재설정/);
+    await visitor.click(/Reset offsets|오프셋 재설정/);
     await visitor.page.locator(".preview").waitFor();
   },
 };
