@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::process::executable;
+use crate::process::{Server, executable};
 use crate::wait::Wait;
 
 fn run(arguments: &[&str]) -> Output {
@@ -157,6 +157,44 @@ fn up(directory: &Path, options: &[&str]) -> Child {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary runs")
+}
+
+#[test]
+fn the_page_says_how_it_is_built() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut server = Command::new(executable());
+    server
+        .args(["server", "--override=log.dirs=data"])
+        .arg("--override=listeners=PLAINTEXT://127.0.0.1:0")
+        .arg("--override=ottla.http.listeners=127.0.0.1:0")
+        // Cargo names `dist`, which may have been built.
+        .env("OTTLA_PAGE", "")
+        .current_dir(directory.path())
+        .stdout(Stdio::piped());
+    let mut server = Server(server.spawn().expect("the binary runs"));
+    let block = BufReader::new(server.0.stdout.as_mut().expect("piped")).lines();
+    let address = block.map_while(Result::ok).find_map(|line| {
+        let (_, rest) = line.split_once("http://")?;
+        Some(rest.split(['/', ' ']).next()?.to_owned())
+    });
+
+    let address = address.expect("the block names the listener");
+    let get = |path: &str| {
+        let mut stream = std::net::TcpStream::connect(&address).expect("it listens");
+        write!(
+            stream,
+            "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
+        )
+        .expect("sent");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("a response");
+        response
+    };
+    let page = get("/topics");
+    for part in ["200 OK", "text/html", "cargo xtask dist"] {
+        assert!(page.contains(part), "{page}");
+    }
+    assert!(get("/app.js").starts_with("HTTP/1.1 404"));
 }
 
 #[test]

@@ -202,19 +202,6 @@ async fn a_node_that_does_not_answer_has_no_metrics() {
 }
 
 #[tokio::test]
-async fn the_page_says_how_it_is_built() {
-    // The tests' working directory has no dist folder.
-    let fixture = fixture().await;
-    let (status, rest) = fixture.get("/topics", "localhost").await;
-    assert_eq!(status, "200 OK");
-    assert!(
-        rest.contains("text/html") && rest.contains("cargo xtask dist"),
-        "{rest}"
-    );
-    assert_eq!(fixture.get("/app.js", "localhost").await.0, "404 Not Found");
-}
-
-#[tokio::test]
 async fn origins() {
     let fixture = fixture().await;
     for (host, origin) in [
