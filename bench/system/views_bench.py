@@ -174,7 +174,7 @@ def shop(query: str, orders: int, changes: int) -> list[Round]:
         for id_, city in database.sql("FROM customers").fetchall()
     ]
     latest: dict[int, dict[str, int]] = {}
-    rounds = []
+    rounds: list[Round] = []
     for ids in [range(orders), *(rng.sample(range(orders), changes) for _ in range(1 + ROUNDS))]:
         for id_ in ids:
             latest[id_] = {"ID": id_, "CUSTOMER": id_ * 7919 % (orders // 10), "WON": rng.randrange(10**9)}
