@@ -64,7 +64,7 @@ class Tables:
 
     def columns(self, relation: str) -> list[tuple[str, str]]:
         """Returns the names and types of a table's or a query's columns."""
-        return self.database.sql(f"SELECT column_name, column_type FROM (DESCRIBE {relation})").fetchall()
+        return [(name, kind) for name, kind, *_ in self.database.sql(f"DESCRIBE {relation}").fetchall()]
 
     def declaration(self, table: str, partitions: int) -> str:
         key = KEYS[table]
