@@ -82,7 +82,10 @@ class Views(Captured):
 
     def test_the_group_null_is_one_row_in_each_database(self) -> None:
         postgres, maria, file = self.server.database(), MariaDb(self.place), self.place.path / "copy.db"
-        lite = {"connector.class": "JdbcSinkConnector", "connection.url": f"jdbc:sqlite:{file}"}
+        lite: dict[str, object] = {
+            "connector.class": "JdbcSinkConnector",
+            "connection.url": f"jdbc:sqlite:{file}",
+        }
         self.sql.ksql(
             "CREATE TABLE stock (id STRING PRIMARY KEY, shelf INT, n INT) "
             "WITH (KAFKA_TOPIC='stock', VALUE_FORMAT='JSON', PARTITIONS=1);"
