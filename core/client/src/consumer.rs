@@ -6,6 +6,7 @@ mod chosen_commits;
 mod commits;
 mod fetching;
 mod gaps;
+mod idle;
 mod lookups;
 mod open_batch;
 mod rebalance;
@@ -27,6 +28,7 @@ use self::chosen_commits::ExplicitCommits;
 pub use self::chosen_commits::{CommitId, CommittedOffset};
 use self::commits::FinalCommit;
 pub use self::gaps::{Gap, GapCause};
+use self::idle::IdleLeader;
 pub use self::open_batch::OpenBatch;
 pub use self::rebalance::Rebalance;
 use self::rebalance::Rebalances;
@@ -90,14 +92,16 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// A consumer's settings beyond Kafka's own: its limit of buffered records and its backoff for
-/// coordinator lookups.
+/// A consumer's settings beyond Kafka's own.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
     /// Fetching pauses while this many records, or `fetch.max.bytes` of them, are buffered.
     pub buffered_records_max: usize,
     /// The pause before a coordinator that has failed is looked up again, in ms.
     pub coordinator_backoff_ms: i64,
+    /// Whether a fetch waits longer than `fetch.max.wait.ms` at a broker that has had no records
+    /// for a while. The first record ends that wait, so nothing comes later for it.
+    pub waits_longer_when_idle: bool,
 }
 
 impl Default for ConsumerOptions {
@@ -105,6 +109,7 @@ impl Default for ConsumerOptions {
         Self {
             buffered_records_max: 10_000,
             coordinator_backoff_ms: 0,
+            waits_longer_when_idle: false,
         }
     }
 }
@@ -223,6 +228,9 @@ struct Position {
     has_new_progress: bool,
     /// Fetches name partitions in the order of this number.
     fetch_rank: u64,
+    /// The size of the last batch that a response has had only the beginning of. Later fetches
+    /// have room for it, since a broker exceeds the limit only for one partition at a time.
+    cut_batch_bytes: i32,
     buffer: Buffer,
     not_before: Instant,
 }
@@ -250,6 +258,7 @@ impl Position {
             is_revoking: false,
             has_new_progress: false,
             fetch_rank: 0,
+            cut_batch_bytes: 0,
             buffer: Buffer::default(),
             not_before: Instant(0),
         }
@@ -321,6 +330,7 @@ pub struct Consumer {
     asked: SmallMap<RequestId, InFlightRequest>,
     /// The brokers with a fetch in flight.
     fetching: SmallSet<i32>,
+    idle_leaders: SmallMap<i32, IdleLeader>,
     next_auto_commit: Instant,
     commits_under_way: usize,
     /// Whether an eager rebalance is in progress, during which no records are handed out.
@@ -444,6 +454,7 @@ impl Consumer {
             gaps: None,
             asked: SmallMap::new(),
             fetching: SmallSet::new(),
+            idle_leaders: SmallMap::new(),
             next_auto_commit: Instant(0),
             commits_under_way: 0,
             suspended: false,
@@ -731,7 +742,8 @@ impl Consumer {
         match self.asked.remove(&reply.id) {
             Some(InFlightRequest::Fetch(leader, partitions)) => {
                 self.fetching.remove(&leader);
-                self.handle_fetch_response(now, &partitions, reply);
+                let is_empty = self.handle_fetch_response(now, &partitions, reply);
+                self.note_fetch(now, leader, is_empty);
             }
             Some(InFlightRequest::ListOffsets(mut partitions)) => {
                 partitions.retain(|partition| self.accept_lookup_reply(partition, reply));

@@ -98,6 +98,10 @@ pub enum Lane {
     Markers,
     /// Requests to a share coordinator.
     ShareState,
+    /// The question whether a broker that does not respond is still in the cluster.
+    Probes,
+    /// A fetch that waits long for the first records after a quiet time.
+    IdleFetch,
 }
 
 /// A socket operation that a client's state machine asks its I/O layer to carry out: open, send or
@@ -231,6 +235,7 @@ struct QueuedRequest {
     key: i16,
     versions: (i16, i16),
     encode: Encode,
+    asked_at: Instant,
     deadline: Instant,
     expects_response: bool,
 }
@@ -253,6 +258,7 @@ struct InFlightRequest {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
+    asked_at: Instant,
     deadline: Instant,
 }
 
@@ -352,6 +358,7 @@ impl Network {
             key: api.key(),
             versions,
             encode,
+            asked_at: now,
             deadline,
             expects_response: true,
         })
@@ -413,6 +420,7 @@ impl Network {
             key: R::SPEC.key,
             versions,
             encode,
+            asked_at: now,
             deadline,
             expects_response,
         })
@@ -649,6 +657,7 @@ impl Network {
                             api: next.api,
                             version,
                             correlation_id,
+                            asked_at: next.asked_at,
                             deadline: next.deadline,
                         });
                         continue;
@@ -750,6 +759,31 @@ impl Network {
         for id in futile {
             self.fail_link(id, &Failure::TimedOut);
         }
+    }
+
+    /// Returns the target of each link that has requests, with the time from which a response is
+    /// expected. A request with more than the `usual_timeout_ms` may be held for the difference.
+    pub(crate) fn expectations(
+        &self,
+        usual_timeout_ms: i64,
+    ) -> impl Iterator<Item = (&Target, Instant)> {
+        self.links.values().filter_map(move |link| {
+            // Responses come in order, so the later requests wait for the first.
+            let in_flight = link.in_flight.front().map(|it| (it.asked_at, it.deadline));
+            let waiting = link.waiting.front().map(|it| (it.asked_at, it.deadline));
+            let (asked_at, deadline) = in_flight.or(waiting)?;
+            let held_ms = (deadline.ms_since(asked_at) - usual_timeout_ms).max(0);
+            Some((&link.target, asked_at.plus_ms(held_ms)))
+        })
+    }
+
+    /// Closes all links to `target`, as if they had timed out.
+    pub(crate) fn abandon(&mut self, now: Instant, target: &Target) {
+        let links = self.links.iter().filter(|(_, link)| link.target == *target);
+        for id in links.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.fail_link(id, &Failure::TimedOut);
+        }
+        self.unresponsive.insert(target.clone(), now);
     }
 
     /// Returns the time at which [`Network::tick`] is due.

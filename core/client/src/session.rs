@@ -1,5 +1,7 @@
 //! A client's session with a cluster: bootstrap, metadata, and routing of requests to brokers.
 
+mod probe;
+
 use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -7,6 +9,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataResponse};
 use ottla_protocol::{ErrorCode, Request, Str};
 
+use self::probe::Probe;
 use super::cluster::{Cluster, PartitionInfo};
 use crate::network::{Failure, Lane, LinkEffect, LinkEvent, Network, Reply, RequestId, Target};
 
@@ -89,6 +92,7 @@ pub struct Session {
     former: (Vec<Target>, usize),
     retry_backoff_max_ms: i64,
     may_create_topics: bool,
+    probe: Option<Probe>,
 }
 
 /// The topics whose metadata the client requests: all of them, or only the named ones.
@@ -133,6 +137,7 @@ impl Session {
             failed_refreshes: 0,
             former: Default::default(),
             may_create_topics: true,
+            probe: None,
         }
     }
 
@@ -149,6 +154,12 @@ impl Session {
     pub fn backoff_ms(&self, earlier_failures: u32) -> i64 {
         Backoff::from_ms(self.config.retry_backoff_ms, self.retry_backoff_max_ms)
             .pause_ms(earlier_failures)
+    }
+
+    /// Gives up the requests to a broker that does not respond as soon as the cluster has dropped
+    /// it. Kafka's clients wait for `request.timeout.ms`, long after the leaders have moved.
+    pub fn abandon_hung_brokers(&mut self) {
+        self.probe.get_or_insert_default();
     }
 
     /// Keeps all Metadata requests from letting a broker create a topic, as
@@ -371,6 +382,7 @@ impl Session {
     /// `now`.
     pub fn tick(&mut self, now: Instant) {
         self.network.tick(now);
+        self.probe_if_due(now);
         if let Refresh::Due(at) = self.refresh
             && at <= now
         {
@@ -429,6 +441,9 @@ impl Session {
     pub fn take_replies(&mut self, now: Instant) -> Vec<Reply> {
         let mut others = Vec::new();
         for reply in self.network.take_replies() {
+            if self.take_probe_reply(now, &reply) {
+                continue;
+            }
             match self.refresh {
                 Refresh::Asked { id, all, stale } if id == reply.id => {
                     self.handle_metadata_response(now, &reply, all, stale);
@@ -539,7 +554,7 @@ impl Session {
             Refresh::Due(at) => Some(at),
             Refresh::Asked { .. } => None,
         };
-        [refresh, self.network.deadline()]
+        [refresh, self.next_probe(), self.network.deadline()]
             .into_iter()
             .flatten()
             .min()

@@ -274,6 +274,7 @@ impl Config {
 
     /// Applies `retry.backoff.max.ms` and `allow.auto.create.topics` to an existing session.
     pub(crate) fn apply_to(&self, session: &mut Session) -> Result<(), Error> {
+        session.abandon_hung_brokers();
         let default_ms = session.config().retry_backoff_ms.max(1_000);
         session.set_retry_backoff_max(self.number("retry.backoff.max.ms", default_ms)?);
         if !self

@@ -118,6 +118,7 @@ impl Consumer {
         let options = ConsumerOptions {
             buffered_records_max: usize::MAX,
             coordinator_backoff_ms: settings.session.retry_backoff_ms.max(1),
+            waits_longer_when_idle: true,
         };
 
         let has_group = settings.membership.is_some();

@@ -225,8 +225,15 @@ impl ClientSettings {
     /// Creates a Kafka client session with these settings.
     pub(crate) fn session(&self, client_id: &str) -> Result<Session, String> {
         let mut session = Session::new(self.session_config(client_id)?);
-        session.set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        self.apply_to(&mut session)?;
         Ok(session)
+    }
+
+    /// Gives a session what its `SessionConfig` has no field for.
+    fn apply_to(&self, session: &mut Session) -> Result<(), String> {
+        session.abandon_hung_brokers();
+        session.set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        Ok(())
     }
 
     /// Creates a Kafka admin client from this configuration, and registers it with `io`. `owner` is
@@ -296,9 +303,7 @@ impl ClientSettings {
                 Producer::transactional(config, transactions, io.rng.fork())
             }
         };
-        producer
-            .session()
-            .set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        self.apply_to(producer.session())?;
 
         if !self
             .properties(&[])
@@ -351,18 +356,15 @@ impl ClientSettings {
         Ok(io.register_client(owner, &self.0, consumer))
     }
 
-    /// Creates a consumer that subscribes to `topics`. It is configured by `config`, plus
-    /// `retry.backoff.max.ms` from these client settings, since `ConsumerConfig` has no field for
-    /// that.
+    /// Creates a consumer that subscribes to `topics`.
     fn consumer(&self, config: ConsumerConfig, topics: Vec<Str>) -> Result<Consumer, String> {
         let options = ConsumerOptions {
             coordinator_backoff_ms: config.session.retry_backoff_ms,
+            waits_longer_when_idle: true,
             ..Default::default()
         };
         let mut consumer = Consumer::subscribe(config, topics).with_options(options);
-        consumer
-            .session()
-            .set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        self.apply_to(consumer.session())?;
         Ok(consumer)
     }
 

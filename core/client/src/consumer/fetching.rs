@@ -13,7 +13,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use ottla_record::{BatchError, batches};
 
 use super::{Consumer, ConsumerEvent, InFlightRequest, Position};
-use crate::network::Reply;
+use crate::network::{Lane, Reply};
 use crate::session::Destination;
 
 /// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
@@ -85,6 +85,10 @@ impl Consumer {
             self.session.refresh_after_backoff(now);
         }
         for (leader, mut partitions) in by_leader {
+            let wanted = partitions.iter().map(|(_, place, offset)| (place, *offset));
+            if self.keep_idle_fetch(leader, wanted) {
+                continue;
+            }
             partitions.sort_by_key(|(rank, ..)| *rank);
             let partitions = partitions
                 .into_iter()
@@ -132,11 +136,12 @@ impl Consumer {
     fn send_fetch(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i64)>) {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (place @ TopicPartition { topic, partition }, fetch_offset) in &partitions {
+            let needed_bytes = self.positions.get(place).map_or(0, |it| it.cut_batch_bytes);
             let entry = FetchPartition {
                 partition: *partition,
                 current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition),
                 fetch_offset: *fetch_offset,
-                partition_max_bytes: self.config.max_partition_fetch_bytes,
+                partition_max_bytes: self.config.max_partition_fetch_bytes.max(needed_bytes),
                 ..FetchPartition::default()
             };
 
@@ -160,8 +165,10 @@ impl Consumer {
         } else {
             FETCH_VERSIONS
         };
+        let idle_wait_ms = self.idle_wait_ms(now, leader);
+        let max_wait_ms = idle_wait_ms.unwrap_or(self.config.fetch_max_wait_ms);
         let request = FetchRequest {
-            max_wait_ms: self.config.fetch_max_wait_ms,
+            max_wait_ms,
             min_bytes: self.config.fetch_min_bytes,
             max_bytes: self.config.fetch_max_bytes,
             isolation_level: i8::from(self.config.read_committed),
@@ -169,36 +176,41 @@ impl Consumer {
             ..FetchRequest::default()
         };
 
-        let patience =
-            self.config.session.request_timeout_ms + i64::from(self.config.fetch_max_wait_ms);
-        let sent =
-            self.session
-                .send_within(now, &Destination::Node(leader), versions, request, patience);
-        if let Some(id) = sent {
-            self.fetching.insert(leader);
-            self.asked.insert(
-                id,
-                InFlightRequest::Fetch(leader, partitions.into_iter().into_map()),
-            );
+        let Some(target) = self.session.resolve(&Destination::Node(leader)) else {
+            return;
+        };
+        let lane = idle_wait_ms.map_or(Lane::Data, |_| Lane::IdleFetch);
+        let patience = self.config.session.request_timeout_ms + i64::from(max_wait_ms);
+        let network = self.session.network();
+        let id = network.send_on(now, (&target, lane), versions, request, patience, true);
+        match self.idle_leaders.get_mut(&leader) {
+            Some(idle) if lane == Lane::IdleFetch => idle.fetch = Some((id, target)),
+            _ => _ = self.fetching.insert(leader),
         }
+        self.asked.insert(
+            id,
+            InFlightRequest::Fetch(leader, partitions.into_iter().into_map()),
+        );
     }
 
     /// Buffers the records of a Fetch response, and handles each partition's error. `asked` has the
-    /// requested offsets; a partition whose position has moved since is ignored.
+    /// requested offsets; a partition whose position has moved since is ignored. Returns whether
+    /// the response has neither records nor errors.
     pub(super) fn handle_fetch_response(
         &mut self,
         now: Instant,
         asked: &BTreeMap<TopicPartition, i64>,
         reply: &Reply,
-    ) {
+    ) -> bool {
         let Some(answer) = reply
             .decode::<FetchResponse>()
             .ok()
             .filter(|answer| answer.error_code == 0)
         else {
-            return asked
-                .keys()
-                .for_each(|partition| self.back_off(now, partition));
+            for partition in asked.keys() {
+                self.back_off(now, partition);
+            }
+            return false;
         };
 
         let mut shares = FetchTally::default();
@@ -258,6 +270,8 @@ impl Consumer {
             }
         }
         self.rotate_fetch_order(now, &shares);
+        let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        shares.bytes == 0 && partitions.all(|data| data.error_code == 0)
     }
 
     /// Prevents partitions from starving: after a full Fetch response, moves those that got data,
@@ -315,7 +329,13 @@ impl Consumer {
             let batch = match batch {
                 Ok(batch) => batch,
                 // The last batch may be cut off.
-                Err(BatchError::Incomplete { .. }) => break,
+                Err(BatchError::Incomplete { needed, .. }) => {
+                    if next == from {
+                        let bytes = needed.and_then(|bytes| bytes.try_into().ok());
+                        position.cut_batch_bytes = bytes.unwrap_or(0);
+                    }
+                    break;
+                }
                 Err(error) => {
                     // The records before it are handed out first; the next fetch begins here.
                     if next == from && position.buffer.is_empty() {

@@ -33,6 +33,11 @@ impl OpenBatch {
         }
     }
 
+    /// Returns the size of the records, without compression.
+    pub fn body_bytes(&self) -> usize {
+        self.body.len()
+    }
+
     /// Iterates over all records, also those outside of `offsets`.
     pub fn views(&self) -> RecordViews<'_> {
         record_views(&self.body, self.header.records_count)

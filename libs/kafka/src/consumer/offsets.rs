@@ -102,6 +102,9 @@ impl Consumer {
         self.within_api_timeout(
             &format!("the position of {partition} is not known"),
             |reading| {
+                if let Some(position) = reading.consumer.position(&place) {
+                    return Some(Ok(position));
+                }
                 if !reading.consumer.assignment().any(|own| *own == place) {
                     return Some(Err(not_assigned_error(partition)));
                 }
@@ -111,11 +114,7 @@ impl Consumer {
                     .iter()
                     .find(|(of, _)| of.as_ref() == Some(&place));
                 let failure = reading.fatal.as_ref().or(failure.map(|(_, error)| error));
-                reading
-                    .consumer
-                    .position(&place)
-                    .map(Ok)
-                    .or_else(|| failure.cloned().map(Err))
+                failure.cloned().map(Err)
             },
         )
         .await

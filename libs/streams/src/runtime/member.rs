@@ -116,6 +116,11 @@ impl Member {
         now < self.lease_end
     }
 
+    /// Returns the earliest time of the next heartbeat. It is past while one is under way.
+    pub(crate) fn next_heartbeat(&self) -> Instant {
+        self.call.not_before
+    }
+
     /// Tells whether the coordinator has assigned `task` to this member as an active task.
     pub(crate) fn is_assigned_active(&self, task: TaskId) -> bool {
         self.target.get(&task) == Some(&Role::Active)

@@ -31,7 +31,8 @@ use std::sync::Arc;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::IntoTree as _;
-use ottla_client::{Consumer, LinkEffect, LinkEvent, LinkId, Session};
+use ottla_client::consumer::ConsumerOptions;
+use ottla_client::{Consumer, ConsumerConfig, LinkEffect, LinkEvent, LinkId, Session};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_record::Compressors;
 
@@ -54,8 +55,10 @@ use crate::state::Storage;
 use crate::topology::Plan;
 use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, TaskMetrics, Topology};
 
-/// The longest pause between two ticks. Heartbeats and retries need no timers of their own.
+/// The longest pause between two ticks, unless the thread is idle. Retries need no timers.
 const POLL_MS: i64 = 100;
+/// The time after which a thread with nothing to do ticks only for its clients and heartbeats.
+const IDLE_MS: i64 = 2_000;
 /// The time that a closing thread has to commit and leave its group.
 const CLOSE_TIMEOUT_MS: i64 = 30_000;
 /// The time that a closing thread has if its last commit would only record a clean stop.
@@ -100,6 +103,8 @@ pub struct StreamThread {
     now: Now,
     /// Whether the last tick left work that can be done at once.
     has_work: bool,
+    /// The last time at which the thread had records, uncommitted work or a rebalance.
+    busy_at: Instant,
     effects: Vec<LinkEffect>,
     events: Vec<Event>,
 }
@@ -134,7 +139,7 @@ impl StreamThread {
         rng: &mut Rng,
     ) -> Result<Vec<Self>> {
         let thread = |number| {
-            let mut consumer = Consumer::assign(plan.settings.consumer.clone(), Vec::new());
+            let mut consumer = consumer_of(&plan.settings.consumer);
             consumer.report_gaps();
             let transactional_id =
                 format!("{}-{process_id}-{number}", plan.settings.application_id);
@@ -165,6 +170,7 @@ impl StreamThread {
                 failure: None,
                 now: Now::default(),
                 has_work: true,
+                busy_at: Instant(0),
                 effects: Vec::new(),
                 events: Vec::new(),
             })
@@ -195,6 +201,9 @@ impl StreamThread {
         self.limit.adapt(now.monotonic.ms_since(self.now.monotonic));
         self.now = now;
         self.has_work = false;
+        for (_, session) in self.sessions() {
+            session.abandon_hung_brokers();
+        }
         match self.run_once(compressors) {
             Ok(()) => {}
             Err(ThreadError::Fatal(error)) => self.fail(error),
@@ -204,6 +213,21 @@ impl StreamThread {
             }
         }
         self.update_state();
+        if self.is_busy() {
+            self.busy_at = now.monotonic;
+        }
+    }
+
+    /// Tells whether the thread has work that may wait for a retry or a short timeout.
+    fn is_busy(&self) -> bool {
+        self.has_work
+            || self.state != State::Running
+            || !self.commit.is_idle()
+            || self.is_dirty()
+            || self
+                .tasks
+                .values()
+                .any(|assigned| assigned.stall().is_some())
     }
 
     /// Runs one round of heartbeats, restoration, processing and committing.
@@ -367,7 +391,22 @@ impl StreamThread {
             .chain(progress_poll)
             .chain(self.writer.producer.deadline());
         let pending = timers.filter(|at| *at > now);
-        Some(pending.fold(now.plus_ms(POLL_MS), Instant::min))
+        let poll = self.idle_deadline().filter(|at| *at > now);
+        Some(pending.fold(poll.unwrap_or(now.plus_ms(POLL_MS)), Instant::min))
+    }
+
+    /// Returns the next heartbeat or timer of a client, if the thread is idle.
+    fn idle_deadline(&self) -> Option<Instant> {
+        if self.now.monotonic < self.busy_at.plus_ms(IDLE_MS) {
+            return None;
+        }
+        let clients = [
+            self.admin.session().deadline(),
+            self.consumer.deadline(),
+            self.restorer.consumer.deadline(),
+        ];
+        let heartbeat = self.member.next_heartbeat();
+        Some(clients.into_iter().flatten().fold(heartbeat, Instant::min))
     }
 
     /// Takes the queued network operations of the thread's Kafka clients. Connection ids are
@@ -443,6 +482,14 @@ impl From<Error> for ThreadError {
     fn from(error: Error) -> Self {
         Self::Fatal(error)
     }
+}
+
+/// Creates one of a thread's consumers, with no partitions yet.
+fn consumer_of(config: &ConsumerConfig) -> Consumer {
+    Consumer::assign(config.clone(), Vec::new()).with_options(ConsumerOptions {
+        waits_longer_when_idle: true,
+        ..ConsumerOptions::default()
+    })
 }
 
 /// Builds the error for a request about `subject` that the cluster has refused permanently.

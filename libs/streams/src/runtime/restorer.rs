@@ -72,7 +72,7 @@ impl Restorer {
     /// yet.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
-            consumer: Consumer::assign(settings.restore_consumer.clone(), Vec::new()),
+            consumer: super::consumer_of(&settings.restore_consumer),
             changelogs: BTreeMap::new(),
             marker_count: settings.is_exactly_once.into(),
         }

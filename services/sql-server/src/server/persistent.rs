@@ -24,7 +24,7 @@ use ottla_streams::{
     ErrorKind, Event, KafkaStreams, Stage, State, StreamsConfig, TaskId, TaskMetrics,
 };
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::sleep;
 
@@ -38,6 +38,8 @@ use crate::{lock, scan};
 const OFFSETS_TOPIC: &str = "ottla.offsets.topic";
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// A running query tells of its end, unless its thread dies of a second panic.
+const RUNNING_WATCH_INTERVAL: Duration = Duration::from_secs(10);
 /// The last errors of a query, which `EXPLAIN` shows.
 const ERRORS_MAX: usize = 10;
 /// A statement waits so long for its query to start or to stop here.
@@ -68,6 +70,8 @@ struct QuerySlot {
     widening: Mutex<Option<Widening>>,
     /// How much of its sources the query has read, while it is building its table.
     percent: Mutex<Option<u8>>,
+    /// Wakes the supervisor when a thread of the instance begins to close.
+    closing: Notify,
 }
 
 /// The running Streams application of a persistent query, with its materialised table if it has
@@ -368,6 +372,9 @@ impl PersistentQueries {
             (Event::StateChanged(State::Running), Some(slot)) => {
                 slot.has_failed.store(false, Ordering::Relaxed);
             }
+            (Event::StateChanged(State::Closing | State::Closed), Some(slot)) => {
+                slot.closing.notify_one()
+            }
             (event @ (Event::Waiting(_) | Event::RolledBack(_)), _) => {
                 tracing::info!("{id}: {event}");
             }
@@ -426,9 +433,8 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
         let to_run = wanted
             .as_ref()
             .filter(|query| !query.is_paused && !is_stopping);
-        let has_ended = this
-            .with_instance(id, |instance| instance.streams.state() == State::Closed)
-            == Some(true);
+        let state = this.with_instance(id, |instance| instance.streams.state());
+        let has_ended = state == Some(State::Closed);
         let mut failure = None;
         if revision.is_some() && (has_ended || revision != to_run.map(|query| query.revision)) {
             let ended = revision.take();
@@ -530,7 +536,15 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
         if wanted.is_none() {
             break;
         }
-        this.wait_for_change(&mut versions, WATCH_INTERVAL).await;
+        let patience = if state == Some(State::Running) && revision.is_some() {
+            RUNNING_WATCH_INTERVAL
+        } else {
+            WATCH_INTERVAL
+        };
+        tokio::select! {
+            () = this.wait_for_change(&mut versions, patience) => {}
+            () = slot.closing.notified() => {}
+        }
     }
 
     lock(&this.slots).remove(id);
