@@ -14,7 +14,7 @@
 //! A task that holds records back, as an outer join does, commits its output time: the oldest
 //! timestamp that it may still emit. That time travels downstream together with completeness.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use ottla_base::ids::TopicPartition;
 use ottla_base::ids::grouped;
@@ -36,6 +36,8 @@ const PAUSE_MS_MIN: i64 = 3;
 const PAUSE_MS_MAX: i64 = 1_000;
 /// The stall after which a thread commits early, and the least time between such commits.
 const STALL_MS: i64 = 100;
+/// The most goals of an upstream task. Beyond it, a new one replaces the last.
+const GOALS_MAX: usize = 32;
 
 /// A thread's record of the progress of upstream tasks, with the state of the offset poll that
 /// refreshes it.
@@ -86,7 +88,8 @@ struct EndLookup {
 struct Upstream {
     /// The progress of its inputs, as far as the task has processed them.
     inputs: Progress,
-    goal: Option<Goal>,
+    /// The goals of the rounds that it has not reached, oldest first.
+    goals: VecDeque<Goal>,
     /// The progress of its output.
     output: Progress,
     /// The time of its events, in a subtopology whose tasks share their time.
@@ -185,12 +188,11 @@ impl StreamThread {
             None => return Ok(()),
         };
 
+        // The offsets need not wait for the metadata: a new partition counts as not read at all.
+        round.poll_groups(stages, &mut self.admin)?;
         let has_new_metadata = round.metadata_epoch < Some(self.admin.session().metadata_epoch());
-        if round.lookups.is_none() && has_new_metadata {
-            round.poll_groups(stages, &mut self.admin)?;
-            if round.groups.is_empty() {
-                round.lookups = Some(self.end_lookups());
-            }
+        if round.lookups.is_none() && round.groups.is_empty() && has_new_metadata {
+            round.lookups = Some(self.end_lookups());
         }
         if !round.poll_high_watermarks(&mut self.admin)? {
             self.watermarks.round = Some(round);
@@ -345,7 +347,8 @@ impl Watermarks {
     /// Returns the group furthest upstream that has not committed all the input which existed at
     /// `since`, if that is the group of another application.
     pub(crate) fn group_behind(&self, own_group: &str, since: Instant) -> Option<Str> {
-        let is_behind = |task: &Upstream| task.goal.is_some() && !task.inputs.has_waited(since, 0);
+        let is_behind =
+            |task: &Upstream| !task.goals.is_empty() && !task.inputs.has_waited(since, 0);
         let mut stages = self.stages.iter().zip(&self.tasks);
         let (stage, _) = stages.find(|(_, tasks)| tasks.iter().any(is_behind))?;
         (*stage.group != *own_group).then(|| stage.group.clone())
@@ -580,18 +583,18 @@ impl Upstream {
     /// reached, since a busy task never catches up with a moving end. `output_time` caps the
     /// resulting watermark.
     fn update(&mut self, of_inputs: Progress, offsets: &[InputOffsets], output_time: i64) {
-        let newest = Goal {
+        self.goals.truncate(GOALS_MAX - 1);
+        self.goals.push_back(Goal {
             progress: of_inputs,
             offsets: offsets.iter().map(|input| input.end).collect(),
+        });
+
+        // A topic that was created again may end before the goal.
+        let is_reached = |goal: &mut Goal| {
+            std::iter::zip(offsets, &goal.offsets)
+                .all(|(input, wanted)| input.committed >= input.end.min(*wanted))
         };
-        for goal in self.goal.take().into_iter().chain([newest]) {
-            // A topic that was created again may end before the goal.
-            let is_reached = std::iter::zip(offsets, &goal.offsets)
-                .all(|(input, wanted)| input.committed >= input.end.min(*wanted));
-            if !is_reached {
-                self.goal = Some(goal);
-                break;
-            }
+        while let Some(goal) = self.goals.pop_front_if(is_reached) {
             self.inputs = goal.progress;
         }
 

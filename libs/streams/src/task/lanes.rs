@@ -31,6 +31,8 @@ const TAG_VERSION: u8 = 1;
 const WRITERS_MAX: usize = 500;
 /// The most end offsets that are remembered. Beyond it, every second one is dropped.
 const ENDS_MAX: usize = 1_024;
+/// The most pending watermarks of a lane. Beyond it, a new one replaces the last.
+const WATERMARKS_MAX: usize = 16;
 /// The capacity, in records, that all empty lanes may keep together.
 const KEPT_RECORDS_MAX: usize = 8_192;
 /// A lane with this many records from the future in a row has no punctual one to wait for.
@@ -194,7 +196,8 @@ pub(crate) struct Lane {
     next: i64,
     /// Whether the lane has missed no record before the consumer's position.
     is_following: bool,
-    watermark: Option<Watermark>,
+    /// The watermarks whose ends have not been fetched yet, oldest first.
+    watermarks: VecDeque<Watermark>,
 }
 
 /// A fetched record that waits to be processed, with the event time that orders it among the task's
@@ -509,7 +512,7 @@ impl Lanes {
         for lane in &mut self.lanes {
             lane.next = 0;
             lane.is_following = true;
-            lane.watermark = None;
+            lane.watermarks.clear();
             lane.queued = None;
         }
     }
@@ -521,7 +524,7 @@ impl Lanes {
             lane.fetched = Progress::default();
             lane.processed = Progress::default();
             lane.queued = None;
-            lane.watermark = None;
+            lane.watermarks.clear();
         }
     }
 
@@ -554,16 +557,13 @@ impl Lanes {
     }
 
     /// Records a watermark: a report of how far the upstream task `writer` has advanced in event
-    /// time. It takes effect once the partition is read up to `watermark.end`. It is dropped if an
-    /// earlier watermark is still pending, since a lagging reader would otherwise never reach any.
+    /// time. It takes effect once the partition is read up to `watermark.end`. The earlier
+    /// ones stay, since a lagging reader would otherwise never reach any.
     pub(crate) fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
-            if lane
-                .watermark
-                .is_none_or(|pending| pending.end >= watermark.end)
-            {
-                lane.watermark = Some(watermark);
-            }
+            lane.watermarks.retain(|it| it.end < watermark.end);
+            lane.watermarks.truncate(WATERMARKS_MAX - 1);
+            lane.watermarks.push_back(watermark);
             self.release_waiting(writer);
         }
     }
@@ -713,7 +713,7 @@ impl Lane {
             bytes: 0,
             next,
             is_following: true,
-            watermark: None,
+            watermarks: VecDeque::new(),
         }
     }
 
@@ -791,7 +791,7 @@ impl Lane {
     /// until all records written before that watermark have been fetched.
     fn apply_watermark(&mut self, read: i64, trusted_from: i64) {
         let next = self.next(read);
-        if let Some(watermark) = self.watermark.take_if(|watermark| watermark.end <= next) {
+        while let Some(watermark) = self.watermarks.pop_front_if(|it| it.end <= next) {
             self.fetched = watermark.progress;
             self.advance_to_watermark(watermark, trusted_from);
             self.apply_pending_watermark();
