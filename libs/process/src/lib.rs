@@ -1,8 +1,9 @@
 //! The clocks, randomness, signals, warnings and files of a native process.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 #![warn(unreachable_pub)]
 
+pub mod memory;
 pub mod panics;
 pub mod private;
 pub mod tasks;

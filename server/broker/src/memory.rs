@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use crate::system;
-
 /// The size from which requests and responses count against the budget. A connection has few
 /// smaller ones.
 pub(crate) const COUNTED_MIN: usize = 64 << 10;
@@ -51,7 +49,7 @@ impl Memory {
             .filter(|bytes| *bytes > 0);
         Arc::new(Self {
             used: AtomicUsize::new(0),
-            bytes_max: asked.unwrap_or_else(|| available() / 4),
+            bytes_max: asked.unwrap_or_else(|| ottla_process::memory::available_bytes() / 4),
             waiting: AtomicUsize::new(0),
             given_back: Notify::new(),
             in_work: AtomicUsize::new(0),
@@ -185,11 +183,6 @@ impl Drop for Charge {
             self.memory.given_back.notify_waiters();
         }
     }
-}
-
-/// Returns the memory of the machine or of this process's container, in bytes.
-fn available() -> usize {
-    usize::try_from(system::memory_bytes()).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ stop_pacing(socket.as_fd());
                 $(#[$of_processes])?
                 fn the_process_knows_itself() {
                     keep_few_heaps();
-                    assert!(resident_bytes() > 1 << 20 && resident_bytes() < memory_bytes());
+                    assert!((1 << 20..1 << 40).contains(&resident_bytes()));
                     assert!(open_files() >= 3);
                     assert!(disk_bytes() <= disk_bytes());
                     let own = std::env::current_exe().unwrap();

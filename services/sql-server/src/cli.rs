@@ -9,6 +9,7 @@ mod shell;
 use std::io::{self, IsTerminal as _, Read as _};
 
 use clap::{Args, Parser};
+use ottla_process::memory::available_bytes;
 use ottla_sql::syntax::Dialect;
 
 pub(crate) use self::import::ksql_print_statements;
@@ -27,7 +28,7 @@ struct Sql {
     brokers: Brokers,
     #[arg(long, value_name = "URL", alias = "schema-registry-url")]
     schema_registry: Option<String>,
-    #[arg(long, value_name = "MB", default_value_t = crate::query::MEMORY_BYTES_DEFAULT >> 20)]
+    #[arg(long, value_name = "MB", default_value_t = (available_bytes() / 2) >> 20)]
     memory: usize,
     #[arg(long, value_name = "NAME", default_value = "ksql")]
     dialect: Dialect,

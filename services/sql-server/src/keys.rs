@@ -4,8 +4,6 @@ use ottla_service::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
 use ottla_service::{NotBuilt, Table, keys};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
 
-use crate::query::MEMORY_BYTES_DEFAULT;
-
 pub(crate) const COMMAND: &str = "ksql-server-start";
 pub(crate) const STANDBYS: &str = "ksql.streams.num.standby.replicas";
 pub(crate) const STANDBYS_ADVICE: &str = "set group.streams.num.standby.replicas at the brokers";
@@ -40,7 +38,8 @@ keys! {
     /// The threads that all persistent queries share.
     THREADS = "ottla.sql.threads", OptionalNumber("the number of cores", 1..=1_024);
     /// The memory for the groups, joins and sorting of one bounded query.
-    MEMORY = "ottla.sql.query.memory.bytes", Number(MEMORY_BYTES_DEFAULT as i64, 1..=i64::MAX);
+    MEMORY = "ottla.sql.query.memory.bytes",
+        OptionalNumber("a quarter of the machine's or the container's", 1..=i64::MAX);
     /// That memory for all bounded queries together.
     POOL = "ottla.sql.memory.bytes", OptionalNumber("twice that of one query", 1..=i64::MAX);
     /// The longest that a bounded query may run.

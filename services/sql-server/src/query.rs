@@ -18,8 +18,6 @@ use crate::context::{Context, ServerAccess, seed};
 use crate::error::{Code, Result};
 use crate::rows::{Output, QueryKind, Rows};
 
-/// The default memory limit for the groups, joins and sorts of one bounded query.
-pub(crate) const MEMORY_BYTES_DEFAULT: usize = 256 << 20;
 /// How often the caller of a push query is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 

@@ -10,7 +10,7 @@ use fjall::Database;
 use ottla_protocol::Uuid;
 
 use super::purge::Purger;
-use super::rows::{CacheBudget, RowCache};
+use super::rows::{CacheBudget, RowCache, SHARED_BUDGET};
 use super::space::KeyspaceBackend;
 use crate::config::{Settings, number};
 use crate::state::{Backend, Storage};
@@ -18,6 +18,8 @@ use crate::{Error, ErrorKind, Result, StreamsConfig};
 
 /// The journal's size limit: the least that the database allows, since a start replays the journal.
 const JOURNAL_BYTES: u64 = 64 << 20;
+
+const CACHE_BYTES: &str = "ottla.block.cache.bytes";
 
 /// A lease for each store by name, which is alive while the store is open.
 pub(super) type Leases = Mutex<BTreeMap<String, Weak<()>>>;
@@ -44,7 +46,7 @@ impl Disk {
             .get("state.dir")
             .map_or_else(|| env::temp_dir().join("kafka-streams"), PathBuf::from);
         let directory = root.join(&*settings.application_id).join("ottla");
-        let cache_bytes = number(&config.0, "ottla.block.cache.bytes", 32 << 20, 0..=i64::MAX);
+        let cache_bytes = number(&config.0, CACHE_BYTES, 32 << 20, 0..=i64::MAX);
         let cache_bytes = cache_bytes
             .map_err(|sentence| ErrorKind::Config.because(sentence))?
             .cast_unsigned();
@@ -102,6 +104,13 @@ impl Disk {
             },
             id,
         ))
+    }
+
+    /// Lets the stores cache their rows in the process's budget, unless the user has set one.
+    pub(crate) fn share_row_budget(&mut self, config: &StreamsConfig) {
+        if config.0.get(CACHE_BYTES).is_none() {
+            self.row_budget = SHARED_BUDGET.clone();
+        }
     }
 }
 

@@ -105,7 +105,10 @@ impl KafkaStreams {
         let dialer = Dialer::of_program(&config.0)
             .map_err(|sentence| ErrorKind::Config.because(sentence))?;
         let mut rng = rng();
-        let (disk, process_id) = Disk::open(config, &plan.settings, rng.uuid())?;
+        let (mut disk, process_id) = Disk::open(config, &plan.settings, rng.uuid())?;
+        if plan.topology.keeps_rows {
+            disk.share_row_budget(config);
+        }
         let threads =
             StreamThread::create_all(&plan, process_id, &(Arc::new(disk) as _), &mut rng)?;
         let (workers, inboxes): (Vec<_>, Vec<_>) = threads.into_iter().map(Worker::new).unzip();

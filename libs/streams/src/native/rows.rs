@@ -2,19 +2,25 @@
 
 use std::cell::Cell;
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
 
 use crate::state::ByteMap;
 
 /// The memory of an entry besides its bytes.
 const ENTRY_BYTES: usize = 64;
 
+/// The budget of all topologies in this process that [keep rows](crate::Topology::keep_rows).
+pub(super) static SHARED_BUDGET: LazyLock<Arc<CacheBudget>> =
+    LazyLock::new(|| CacheBudget::new(ottla_process::memory::available_bytes() / 16));
+
 /// A cache of a store's recently used values. `None` records that a key has no value.
 pub(super) struct RowCache {
     /// The cached values, each with the sequence number of its last use.
     values: ByteMap<Cell<u64>>,
     uses: u64,
+    /// Whether it has every row of the store, so that any other key has no value.
+    is_complete: bool,
     budget: Arc<CacheBudget>,
 }
 
@@ -42,6 +48,7 @@ impl RowCache {
         Self {
             values: ByteMap::new(),
             uses: 0,
+            is_complete: false,
             budget,
         }
     }
@@ -49,8 +56,10 @@ impl RowCache {
     /// Looks up a key and marks it as recently used. Returns `None` on a cache miss, and
     /// `Some(None)` if the key is known to be absent.
     pub(crate) fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let slot = self.values.find(key)?;
         self.uses += 1;
+        let Some(slot) = self.values.find(key) else {
+            return self.is_complete.then_some(None);
+        };
         self.values.note(slot)?.set(self.uses);
         Some(self.values.value(slot))
     }
@@ -77,17 +86,22 @@ impl RowCache {
     pub(crate) fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
         if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
             self.insert(key, value);
+        } else if value.is_some() {
+            self.is_complete = false;
         }
     }
 
-    pub(crate) fn clear(&mut self) {
+    /// Forgets all rows. `is_empty` tells that the store has none either.
+    pub(crate) fn clear(&mut self, is_empty: bool) {
         self.values = ByteMap::new();
         self.uses = 0;
+        self.is_complete = is_empty;
     }
 
     /// Evicts the least recently used entries until the rest fit in `room` bytes. Evicting many at
     /// once avoids maintaining an LRU list.
     fn shrink_to(&mut self, mut room: usize) {
+        self.is_complete = false;
         let values = &self.values;
         let size =
             |slot| ENTRY_BYTES + values.key(slot).len() + values.value(slot).map_or(0, <[u8]>::len);
@@ -134,6 +148,21 @@ mod tests {
             rows.insert(&[key], None);
             assert!(count(&rows) <= 5);
         }
+    }
+
+    #[test]
+    fn a_key_is_known_to_be_absent_only_while_all_rows_are_cached() {
+        let mut rows = RowCache::new(CacheBudget::new(10 * ROW_BYTES));
+        rows.clear(true);
+        assert_eq!(rows.get(b"a"), Some(None));
+        rows.update(b"a", Some(b""));
+        assert_eq!(rows.get(b"b"), Some(None));
+        (0..20).for_each(|key| rows.update(&[key], Some(b"")));
+        assert_eq!((rows.get(b"a").is_none(), rows.get(b"b")), (true, None));
+
+        rows.clear(true);
+        rows.update(b"restored", Some(b"x"));
+        assert_eq!(rows.get(b"restored"), None);
     }
 
     #[test]

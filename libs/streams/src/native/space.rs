@@ -64,10 +64,11 @@ impl KeyspaceBackend {
     pub(crate) fn open(
         database: &Database,
         name: &str,
-        rows: RowCache,
+        mut rows: RowCache,
         lease: Arc<()>,
     ) -> Result<Self> {
         let keyspace = open_keyspace(database, name).map_err(Error::state)?;
+        rows.clear(is_empty(&keyspace)?);
         let flush_at = Instant::now() + MEMTABLE_AGE_MAX;
         let contents = Mutex::new(Contents {
             keyspace,
@@ -200,7 +201,7 @@ impl Backend for KeyspaceBackend {
         };
 
         // The rows must not show a write that has failed.
-        health.clone().inspect_err(|_| rows.clear())
+        health.clone().inspect_err(|_| rows.clear(false))
     }
 
     fn room(&self) -> usize {
@@ -217,14 +218,14 @@ impl Backend for KeyspaceBackend {
 
     fn clear(&self) -> Result {
         let Contents { keyspace, rows, .. } = &mut *self.lock_after_writes()?;
-        rows.clear();
-        // Every write leaves a checkpoint, so a keyspace without one is empty.
-        if keyspace.contains_key(CHECKPOINT).map_err(Error::state)? {
+        rows.clear(false);
+        if !is_empty(keyspace)? {
             self.database
                 .delete_keyspace(keyspace.clone())
                 .map_err(Error::state)?;
             *keyspace = open_keyspace(&self.database, keyspace.name()).map_err(Error::state)?;
         }
+        rows.clear(true);
         Ok(())
     }
 }
@@ -290,6 +291,11 @@ pub(super) fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Ke
         keyspace.insert(TAKES_TABLES, [])?;
     }
     Ok(keyspace)
+}
+
+/// Every write leaves a checkpoint, so a keyspace without one is empty.
+fn is_empty(keyspace: &Keyspace) -> Result<bool> {
+    Ok(!keyspace.contains_key(CHECKPOINT).map_err(Error::state)?)
 }
 
 /// Tells whether a state store key is short enough for the on-disk database, whose limit is about

@@ -45,6 +45,7 @@ pub struct Topology {
     pub(crate) only_fills_stores: bool,
     /// The most passes of a record through a subtopology that reads its own output, if declared.
     rounds: Option<usize>,
+    pub(crate) keeps_rows: bool,
     mistakes: Vec<String>,
 }
 

@@ -115,6 +115,13 @@ impl Topology {
         self.rounds = Some(rounds);
     }
 
+    /// Declares that the stores hold rows which never expire, and any of which a record may need.
+    /// They then get a share of the machine's memory as their cache.
+    #[doc(hidden)]
+    pub fn keep_rows(&mut self) {
+        self.keeps_rows = true;
+    }
+
     /// Declares which subtopologies of other applications feed this topology's input topics,
     /// directly or indirectly. With watermarks, an input then does not count as idle while those
     /// subtopologies have unread records, since more data is coming. `stages` must be ordered from

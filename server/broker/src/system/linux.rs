@@ -152,16 +152,6 @@ pub fn keep_few_heaps() {
     }
 }
 
-/// Returns the memory of the machine or of this process's container, whichever is less.
-pub(crate) fn memory_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    let machine = u64::from(system.mem_unit).saturating_mul(system.totalram);
-    let container = fs::read_to_string("/sys/fs/cgroup/memory.max")
-        .ok()
-        .and_then(|text| text.trim().parse().ok());
-    container.map_or(machine, |bytes: u64| bytes.min(machine))
-}
-
 /// Returns the resident memory of this process, or 0 if it is unknown.
 pub(crate) fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();

@@ -66,14 +66,6 @@ pub(crate) fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
 /// to hold on to less freed memory.
 pub(crate) fn keep_few_heaps() {}
 
-/// Returns the machine's physical memory, or `u64::MAX` if it is unknown.
-#[allow(unsafe_code)]
-pub(crate) fn memory_bytes() -> u64 {
-    // SAFETY: it only reads a number.
-    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
-    u64::try_from(pages).map_or(u64::MAX, |pages| pages * rustix::param::page_size() as u64)
-}
-
 /// Returns this process's resident set size as `ps` reports it, or 0 if that fails.
 pub(crate) fn resident_bytes() -> u64 {
     let kibibytes = output_of("ps", &format!("-o rss= -p {}", process::id()));

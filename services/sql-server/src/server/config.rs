@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_auth::Keys;
 use ottla_formats::registry::HttpRegistry;
+use ottla_process::memory::available_bytes;
 use ottla_service::command::Settings;
 use ottla_service::common::BOOTSTRAP_SERVERS;
 use ottla_sql::catalog;
@@ -94,6 +95,9 @@ impl ServerConfig {
         ];
 
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
+        let memory_bytes_max = key::MEMORY
+            .get(keys)?
+            .map_or_else(|| available_bytes() / 4, |bytes| bytes as usize);
         Ok(Self {
             shown: shown
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -106,11 +110,10 @@ impl ServerConfig {
             threads: key::THREADS
                 .get(keys)?
                 .map_or(cores, |count| count as usize),
-            memory_bytes_max: key::MEMORY.get(keys)? as usize,
+            memory_bytes_max,
             pool_bytes: key::POOL
                 .get(keys)?
-                .unwrap_or(key::MEMORY.get(keys)?.saturating_mul(2))
-                as usize,
+                .map_or(memory_bytes_max.saturating_mul(2), |bytes| bytes as usize),
             timeout: Duration::from_millis(key::TIMEOUT.get(keys)? as u64),
             persistent_queries_max: key::PERSISTENT_MAX.get(keys)? as usize,
             push_queries_max: key::PUSH_MAX.get(keys)? as usize,

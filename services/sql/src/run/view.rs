@@ -71,6 +71,7 @@ impl Job {
         let mut topology = builder.build();
         topology.declare_table_topic(&query.sink.topic);
         topology.declare_rounds(plan.rounds(workers));
+        topology.keep_rows();
         let width = query.sink.values().count();
         Ok(Self {
             topology,
