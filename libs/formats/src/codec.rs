@@ -13,6 +13,8 @@ mod template;
 #[cfg(test)]
 mod tests;
 
+use std::sync::{Arc, OnceLock};
+
 use prost_reflect::MessageDescriptor;
 
 pub use self::options::{Flag, Options};
@@ -45,6 +47,8 @@ pub struct Codec {
     message: Option<MessageDescriptor>,
     schema: Result<Schema, DataError>,
     options: Options,
+    /// The plan for a Protobuf message, which the first record compiles.
+    plan: OnceLock<Option<Arc<protobuf::Plan>>>,
 }
 
 /// The Avro schema, Protobuf message or JSON Schema that a codec reads and writes.
@@ -158,6 +162,7 @@ impl Codec {
             message,
             schema,
             options,
+            plan: OnceLock::new(),
         })
     }
 
@@ -216,7 +221,16 @@ impl Codec {
         match self.target()? {
             // As in Java, bytes after the value are ignored.
             Target::Avro(avro) => avro::decode(avro, schema, payload).map(|(value, _)| value),
-            Target::Protobuf(message) => protobuf::decode(message, schema, self.options, payload),
+            Target::Protobuf(message) => {
+                let mut values = Vec::new();
+                let planned = self
+                    .plan()
+                    .and_then(|it| it.read(payload, None, self.options, &mut values));
+                match planned {
+                    Some(()) => Ok(Value::Struct(values)),
+                    None => protobuf::decode(message, schema, self.options, payload),
+                }
+            }
             Target::Json(json) => {
                 self.validate(json, payload)?;
                 json_schema::mapping(self.options)
@@ -224,6 +238,33 @@ impl Codec {
                     .decode(schema, payload)
             }
         }
+    }
+
+    /// Replaces `values` with the fields of the struct that [`Codec::decode`] would give. `wanted`
+    /// has a flag for each field; the others stay NULL, and are only checked for their lengths.
+    /// Returns `None` for a record or a schema that needs [`Codec::decode`].
+    #[doc(hidden)]
+    pub fn decode_fields(
+        &self,
+        payload: &[u8],
+        wanted: &[bool],
+        values: &mut Vec<Value>,
+    ) -> Option<()> {
+        match self.parsed.avro() {
+            Some(avro) => avro::decode_fields(avro, self.schema().ok()?, payload, wanted, values),
+            None => self
+                .plan()?
+                .read(payload, Some(wanted), self.options, values),
+        }
+    }
+
+    fn plan(&self) -> Option<&protobuf::Plan> {
+        let compile = || {
+            let plan =
+                protobuf::Plan::new(self.message.as_ref()?, self.schema().ok()?, self.options);
+            plan.map(Arc::new)
+        };
+        self.plan.get_or_init(compile).as_deref()
     }
 
     /// Decodes `payload`, a record's bytes after the schema registry's prefix. Returns the value

@@ -27,7 +27,7 @@ pub use self::table_columns::{
 };
 pub use self::text::{integer, is_unavailable, plain_text, to_json, to_text};
 #[cfg(feature = "formats")]
-use crate::registry::{Deserializer, ErrorKind, Registry, Settings};
+use crate::registry::{Deserializer, ErrorKind, Opened, Registry, Settings};
 use crate::wire::{self, SchemaId};
 use crate::{DataError, Schema, Value};
 
@@ -142,6 +142,17 @@ impl Reader {
         bytes: &'a [u8],
         headers: &Headers,
     ) -> Option<Result<Decoded<'a>, Error>> {
+        let opened = self.open(bytes, headers)?;
+        Some(opened.and_then(|opened| Ok(opened.codec.read(opened.payload)?)))
+    }
+
+    /// Finds the codec and the payload that [`Reader::registered`] would decode.
+    #[cfg(feature = "formats")]
+    pub fn open<'a>(
+        &self,
+        bytes: &'a [u8],
+        headers: &Headers,
+    ) -> Option<Result<Opened<'a>, Error>> {
         let (deserializer, topic) = self.registry.as_ref()?;
         let opened = deserializer
             .open(topic, bytes, schema_id_header(headers, self.is_key))
@@ -151,7 +162,7 @@ impl Reader {
                 }
                 _ => Error::Registry(error.to_string()),
             });
-        Some(opened.and_then(|opened| Ok(opened.codec.read(opened.payload)?)))
+        Some(opened)
     }
 
     /// Returns `None` always. This stub replaces the decoding of records with a registry schema in
@@ -201,7 +212,7 @@ pub fn schema_id(bytes: &[u8], headers: &Headers, is_key: bool) -> Option<Schema
 
 /// Returns the value of the last header that carries the key's or the value's schema id.
 #[inline]
-fn schema_id_header(headers: &Headers, is_key: bool) -> Option<&[u8]> {
+pub fn schema_id_header(headers: &Headers, is_key: bool) -> Option<&[u8]> {
     headers
         .iter()
         .rfind(|(name, _)| name == wire::header_name(is_key))?

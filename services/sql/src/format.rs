@@ -7,6 +7,7 @@ mod kafka;
 mod objects;
 mod observed;
 mod open;
+mod projection;
 mod reader;
 #[cfg_attr(not(feature = "formats"), path = "format/unregistered.rs")]
 pub(crate) mod registered;
@@ -28,6 +29,7 @@ pub(crate) use self::reader::{RawRecord, ReadError, RowEffect, RowTime, UNNAMED_
 pub use self::reader::{Reading, RowReader};
 pub use self::registered::Registry;
 pub(crate) use self::shape::{COLUMNS_MAX, FIELDS_MAX};
+pub(crate) use self::structured::RowBuffers;
 pub(crate) use self::survey::Survey;
 pub(crate) use self::writer::{PayloadWriter, RowWriter, table_columns};
 use crate::catalog::Source;

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 pub(super) use self::binary::without_length;
 pub(super) use self::describe::from_connect_schema;
 pub(super) use self::json::{from_json, to_json};
-pub(super) use self::read::decode;
+pub(super) use self::read::{decode, decode_fields};
 pub(super) use self::shown::{precision_and_scale, temporal_type};
 pub(super) use self::translate::translate;
 pub(super) use self::write::{encode, resolve};

@@ -2,6 +2,7 @@
 
 mod describe;
 mod json;
+mod plan;
 mod read;
 mod translate;
 mod write;
@@ -11,6 +12,7 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, Kind, Messa
 
 pub(super) use self::describe::describe;
 pub(super) use self::json::{from_json, to_json};
+pub(super) use self::plan::Plan;
 pub(super) use self::read::decode;
 pub(super) use self::translate::translate;
 pub(super) use self::write::encode;

@@ -146,6 +146,30 @@ impl Conversion {
         }
     }
 
+    /// Replaces `row` with the converted fields of a struct, which it takes out of `values`.
+    #[inline]
+    pub(super) fn fill(
+        &self,
+        values: &mut [Value],
+        row: &mut Vec<Value>,
+        fit: &mut ConversionState,
+    ) -> Result<(), DataError> {
+        row.clear();
+        let Self::Struct { fields, width } = self else {
+            return Ok(());
+        };
+
+        row.resize(*width, Value::Null);
+        for (field, value) in fields.iter().zip(values) {
+            if let Some((name, position, conversion)) = field {
+                row[*position] = conversion
+                    .apply(std::mem::take(value), fit)
+                    .map_err(|error| error.within(name))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Converts a decoded value to its SQL column's type, recursing into arrays, maps and structs.
     /// `fit` says whether mismatches are tolerated, and counts them.
     fn convert(&self, value: Value, fit: &mut ConversionState) -> Result<Value, DataError> {
@@ -172,17 +196,9 @@ impl Conversion {
                     .map(|(key, value)| Ok((both[0].apply(key, fit)?, both[1].apply(value, fit)?)));
                 Value::Map(java::hash_map(entries.collect::<Result<_, DataError>>()?))
             }
-            (Self::Struct { fields, width }, Value::Struct(values)) => {
-                let mut row = vec![Value::Null; *width];
-                for ((name, position, conversion), value) in fields
-                    .iter()
-                    .zip(values)
-                    .filter_map(|(field, value)| Some((field.as_ref()?, value)))
-                {
-                    row[*position] = conversion
-                        .apply(value, fit)
-                        .map_err(|error| error.within(name))?;
-                }
+            (Self::Struct { .. }, Value::Struct(mut values)) => {
+                let mut row = Vec::new();
+                self.fill(&mut values, &mut row, fit)?;
                 Value::Struct(row)
             }
             (_, value) => value,

@@ -9,6 +9,7 @@ use ottla_formats::topic::{self, Decoded, Headers, Meaning, Names, Origin};
 use ottla_formats::wire::SchemaId;
 use serde::{Deserialize, Serialize};
 
+use super::projection::NamedCodec;
 use super::shape::{Shape, ValueStats, common_type, merge_types, uppercase_field_names};
 use super::times::StringStats;
 use super::{Encoding, Format, Nullables, RawRecord, Registry, registered};
@@ -306,6 +307,15 @@ impl PayloadInference {
             }
             read => Some(read),
         }
+    }
+
+    /// Finds the codec that a record names in the registry.
+    pub(super) fn open(
+        &self,
+        bytes: &[u8],
+        headers: &Headers,
+    ) -> Option<Result<NamedCodec, topic::Error>> {
+        registered::open(&self.reader, None, bytes, headers)
     }
 
     /// Returns whether records in Connect's JSON envelope, with `schema` and `payload`, have been

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_formats::DataError;
-use ottla_formats::json::RowDecoder;
 use ottla_formats::time_pattern::{Dialect, TimePattern, Zone};
 use ottla_formats::topic::{self, Headers, TABLE_HEADER, TRUNCATE_HEADER};
 
 use super::changes::ChangeReader;
 use super::conversion::ConversionState;
 use super::registered::Registry;
-use super::structured::StructuredReader;
+use super::structured::{RowBuffers, StructuredReader};
 use super::{Format, delimited, kafka, null_key};
 use crate::catalog::{Column, Role, Source, SourceWindow};
 use crate::syntax::quoted;
@@ -315,36 +314,39 @@ impl RowReader {
         Ok(reading)
     }
 
-    /// Returns the decoder that [`RowReader::refill`] needs, if the values may be plain JSON.
-    pub(crate) fn row_decoder(&self) -> Option<RowDecoder<'_>> {
+    /// Returns the reader of the values, if their fields are the columns.
+    fn of_fields(&self) -> Option<&StructuredReader> {
         match &self.value.codec {
             Codec::Structured(reader) if self.value.bare.is_none() && self.changes.is_none() => {
-                reader.row_decoder()
+                Some(reader)
             }
             _ => None,
         }
     }
 
+    /// Returns the buffers for [`RowReader::refill`].
+    pub(crate) fn buffers(&self) -> RowBuffers<'_> {
+        self.of_fields()
+            .map(StructuredReader::buffers)
+            .unwrap_or_default()
+    }
+
     /// Does what [`RowReader::read`] does, but faster. `row` must be empty or an earlier row of
-    /// this reader. Returns `None` unless the value is plain JSON that fits its columns.
+    /// this reader. Returns `None` unless the value is a usual one that fits its columns.
     #[inline]
     pub(crate) fn refill(
         &self,
-        json: &mut RowDecoder<'_>,
+        buffers: &mut RowBuffers<'_>,
         record: &RawRecord<'_>,
         row: &mut Vec<Value>,
         reading: &mut Reading,
     ) -> Option<()> {
-        let bytes = record.value?;
-        // A value that begins with a schema's id is no JSON anyway.
-        if !record.headers.is_empty() && topic::schema_id(bytes, record.headers, false).is_some() {
-            return None;
-        }
         if row.len() < self.value.width {
             row.resize(self.value.width, Value::Null);
         }
 
-        json.fill(bytes, row)?;
+        self.of_fields()?
+            .refill(buffers, record.value?, record.headers, row)?;
         *reading = Reading {
             timestamp_ms: record.timestamp_ms,
             ..Reading::default()

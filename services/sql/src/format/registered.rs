@@ -15,6 +15,7 @@ use ottla_formats::wire::SchemaId;
 use ottla_formats::{DataError, ParsedSchema, Schema};
 
 pub(crate) use self::subjects::{Registration, columns, prepare, prepare_inserts};
+use super::projection::NamedCodec;
 use super::{Encoding, Format, Nullables, WrittenSchema, conversion};
 use crate::catalog::Source;
 use crate::{Error, Result, Type, Value};
@@ -47,7 +48,57 @@ enum Framing {
     Unregistered,
 }
 
+/// The codec of a schema whose fields can be decoded one by one.
+#[derive(Debug)]
+pub(super) struct FieldCodec(Arc<Codec>);
+
+impl FieldCodec {
+    pub(super) fn schema(&self) -> Option<&Schema> {
+        self.0.schema().ok()
+    }
+
+    #[inline]
+    pub(super) fn decode(
+        &self,
+        payload: &[u8],
+        wanted: &[bool],
+        values: &mut Vec<Value>,
+    ) -> Option<()> {
+        self.0.decode_fields(payload, wanted, values)
+    }
+}
+
+/// Finds the codec that a record names. With a `declared` format, it takes only that one.
+pub(super) fn open(
+    reader: &topic::Reader,
+    declared: Option<Format>,
+    bytes: &[u8],
+    headers: &Headers,
+) -> Option<Result<NamedCodec, topic::Error>> {
+    Some(reader.open(bytes, headers)?.map(|opened| {
+        let format = opened.codec.parsed().format();
+        let is_taken = format != ottla_formats::Format::Json
+            && declared.is_none_or(|declared| schema_type(declared) == format);
+        NamedCodec {
+            codec: is_taken.then_some(FieldCodec(opened.codec)),
+            payload_bytes: opened.payload.len(),
+        }
+    }))
+}
+
 impl SchemaReader {
+    /// Finds the codec that a record names in the registry.
+    pub(super) fn open(
+        &self,
+        bytes: &[u8],
+        headers: &Headers,
+    ) -> Option<Result<NamedCodec, topic::Error>> {
+        match self {
+            Self::Fixed(_) => None,
+            Self::Registered(format, reader) => open(reader, Some(*format), bytes, headers),
+        }
+    }
+
     /// Creates a decoder for the record keys (if `is_key`) or values of `source`. Their schemas
     /// come from `registry` if the format uses one, and otherwise from the declared columns.
     pub(super) fn new(

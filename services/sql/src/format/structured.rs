@@ -9,6 +9,7 @@ use ottla_formats::{DataError, Schema};
 use super::Format;
 use super::conversion::{Conversion, ConversionState};
 use super::observed::{ENVELOPE, PayloadInference, TopicInference};
+use super::projection::{Projection, Projections};
 use super::reader::{Layout, ReadError};
 use super::registered::{Registry, SchemaReader};
 use super::times::read_times;
@@ -29,6 +30,16 @@ pub(super) struct StructuredReader {
     envelope: [Option<(usize, DecodeTarget)>; 2],
     /// The positions and types of the columns whose times are decoded as strings and parsed later.
     times: Vec<(usize, Type)>,
+    projections: Projections,
+}
+
+/// What a thread keeps from one record to the next, to decode them faster.
+#[derive(Debug, Default)]
+pub(crate) struct RowBuffers<'a> {
+    json: Option<RowDecoder<'a>>,
+    /// That of the last record with a schema.
+    projection: Option<Arc<Projection>>,
+    values: Vec<Value>,
 }
 
 /// The source of each record's schema when SQL reads a topic: none (plain JSON), Connect's JSON
@@ -135,6 +146,7 @@ impl StructuredReader {
             columns,
             envelope,
             times,
+            projections: Projections::new(is_key),
         })
     }
 
@@ -149,17 +161,61 @@ impl StructuredReader {
         self
     }
 
-    /// Returns a faster decoder for the records without a schema, unless their columns need more
-    /// than their JSON.
-    pub(super) fn row_decoder(&self) -> Option<RowDecoder<'_>> {
-        let needs_more = matches!(self.schemas, SchemaLookup::Declared(_))
-            || !self.times.is_empty()
-            || self.envelope.iter().any(Option::is_some);
-        if needs_more {
-            None
-        } else {
-            RowDecoder::new(&self.columns.json)
+    /// Tells whether the columns are just the fields of a record.
+    fn has_plain_columns(&self) -> bool {
+        self.times.is_empty() && self.envelope.iter().all(Option::is_none)
+    }
+
+    /// Returns the buffers for [`Self::refill`].
+    pub(super) fn buffers(&self) -> RowBuffers<'_> {
+        let takes_json =
+            !matches!(self.schemas, SchemaLookup::Declared(_)) && self.has_plain_columns();
+        RowBuffers {
+            json: RowDecoder::new(&self.columns.json).filter(|_| takes_json),
+            ..RowBuffers::default()
         }
+    }
+
+    /// Does what [`Self::read`] does, but into a `row` that has a place for each column. Returns
+    /// `None` for a record with an error, a misfit or a doubt, and for some rare others.
+    #[inline]
+    pub(super) fn refill(
+        &self,
+        buffers: &mut RowBuffers<'_>,
+        bytes: &[u8],
+        headers: &Headers,
+        row: &mut Vec<Value>,
+    ) -> Option<()> {
+        if topic::schema_id(bytes, headers, false).is_none() {
+            return buffers.json.as_mut()?.fill(bytes, row);
+        }
+
+        let is_known = |it: &Arc<Projection>| self.projections.is_for(it, bytes, headers);
+        if !buffers.projection.as_ref().is_some_and(is_known) {
+            buffers.projection = self.projection(bytes, headers)?.ok();
+        }
+        let mut fit = ConversionState::default();
+        let projection = buffers.projection.as_ref()?;
+        projection
+            .fill(bytes, &mut buffers.values, row, &mut fit)?
+            .ok()?;
+        (!fit.has_doubt).then_some(())
+    }
+
+    /// Returns the plan for a record that names a schema of the registry.
+    fn projection(
+        &self,
+        bytes: &[u8],
+        headers: &Headers,
+    ) -> Option<Result<Arc<Projection>, topic::Error>> {
+        let open = || match &self.schemas {
+            _ if !self.has_plain_columns() => None,
+            SchemaLookup::Nowhere | SchemaLookup::Envelopes(_) => None,
+            SchemaLookup::Declared(reader) => reader.open(bytes, headers),
+            SchemaLookup::Anywhere(part) => part.open(bytes, headers),
+        };
+        let conversion_of = |schema: &Schema| self.columns.conversion(schema, &self.schemas);
+        self.projections.of(bytes, headers, open, conversion_of)
     }
 
     /// Decodes a record's key or value, and converts it to the columns' SQL types.
@@ -170,6 +226,13 @@ impl StructuredReader {
         headers: &Headers,
         fit: &mut ConversionState,
     ) -> Result<Value, ReadError> {
+        let mut row = Vec::new();
+        if let Some(projection) = self.projection(bytes, headers).transpose()?
+            && let Some(filled) = projection.fill(bytes, &mut Vec::new(), &mut row, fit)
+        {
+            return Ok(filled.map(|()| Value::Struct(row))?);
+        }
+
         let mut decoded = self.decode(bytes, headers)?;
         let [schema, payload] = &self.envelope;
         let whole = payload.as_ref().map(|(at, target)| {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_formats::DataError;
 use ottla_formats::topic::{self, Decoded, Headers};
+use ottla_formats::{DataError, Schema};
 
+use super::projection::NamedCodec;
 use super::{Encoding, Format};
 use crate::catalog::Source;
 use crate::{Error, Result, Type, Value};
@@ -30,7 +31,35 @@ pub(crate) struct Registration {
     never: std::convert::Infallible,
 }
 
+/// An uninhabited stand-in for the codec of a schema.
+#[derive(Debug)]
+pub(super) enum FieldCodec {}
+
+impl FieldCodec {
+    pub(super) fn schema(&self) -> Option<&Schema> {
+        match *self {}
+    }
+
+    pub(super) fn decode(&self, _: &[u8], _: &[bool], _: &mut Vec<Value>) -> Option<()> {
+        match *self {}
+    }
+}
+
+/// Finds no codec, since this build has no registry.
+pub(super) fn open(
+    _: &topic::Reader,
+    _: Option<Format>,
+    _: &[u8],
+    _: &Headers,
+) -> Option<Result<NamedCodec, topic::Error>> {
+    None
+}
+
 impl SchemaReader {
+    pub(super) fn open(&self, _: &[u8], _: &Headers) -> Option<Result<NamedCodec, topic::Error>> {
+        match *self {}
+    }
+
     /// Fails with an unsupported-format error. This is the stub for builds without the formats that
     /// need a schema registry.
     pub(super) fn new(source: &Source, is_key: bool, _: Option<Arc<dyn Registry>>) -> Result<Self> {

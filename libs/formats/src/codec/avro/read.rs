@@ -25,6 +25,34 @@ pub(in crate::codec) fn decode(
     ))
 }
 
+/// Replaces `values` with the fields of a record. Those that `wanted` leaves out stay NULL. Returns
+/// `None` if the record has a fault, or the schema is not that of a record.
+pub(in crate::codec) fn decode_fields(
+    avro: &AvroSchema,
+    schema: &Schema,
+    payload: &[u8],
+    wanted: &[bool],
+    values: &mut Vec<Value>,
+) -> Option<()> {
+    let Kind::Record { fields, .. } = &avro[avro.root()].kind else {
+        return None;
+    };
+    let mut reading = ValueDecoder {
+        avro,
+        input: Input::from_datum(payload),
+    };
+
+    values.clear();
+    for ((field, own), is_wanted) in fields.iter().zip(schema.fields()).zip(wanted) {
+        values.push(if *is_wanted {
+            reading.value(field.schema, Some(own.schema()), 1).ok()?
+        } else {
+            reading.skip(field.schema, 1).map(|()| Value::Null)?
+        });
+    }
+    (values.len() == fields.len()).then_some(())
+}
+
 /// Decodes binary Avro as the type `id` of `avro`, which need not be its root type. `schema` is the
 /// Connect schema of the result, if there is one.
 pub(super) fn decode_datum(
@@ -101,6 +129,41 @@ impl ValueDecoder<'_> {
                 }
             }
         })
+    }
+
+    /// Passes over the next value of the Avro type `id`.
+    fn skip(&mut self, id: NodeId, depth: usize) -> Option<()> {
+        let input = &mut self.input;
+        input.budget.spend(1).and(check_depth(depth)).ok()?;
+        match &self.avro[id].kind {
+            Kind::Null => Ok(()),
+            Kind::Boolean => input.boolean().map(drop),
+            Kind::Int | Kind::Long | Kind::Enum { .. } => input.long().map(drop),
+            Kind::Float => input.take(4).map(drop),
+            Kind::Double => input.take(8).map(drop),
+            Kind::Bytes | Kind::String => input.bytes().map(drop),
+            Kind::Fixed { size, .. } => input.take(*size).map(drop),
+            Kind::Union(members) => {
+                let member = members[input.member(members).ok()?];
+                return self.skip(member, depth + 1);
+            }
+            Kind::Record { fields, .. } => {
+                return fields
+                    .iter()
+                    .try_for_each(|field| self.skip(field.schema, depth + 1));
+            }
+            kind @ (Kind::Array(item) | Kind::Map(item)) => {
+                let mut left = 0;
+                while self.input.has_item(&mut left).ok()? {
+                    if matches!(kind, Kind::Map(_)) {
+                        self.input.bytes().ok()?;
+                    }
+                    self.skip(*item, depth + 1)?;
+                }
+                Ok(())
+            }
+        }
+        .ok()
     }
 
     /// Decodes the value of an Avro union. If `schema` represents the union as a Connect struct,

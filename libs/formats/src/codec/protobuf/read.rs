@@ -14,7 +14,7 @@ use crate::json::Json;
 use crate::parsed::has_presence;
 use crate::topic::meaning::{ANY, JSON_TEXT};
 use crate::topic::{self, Exact};
-use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
+use crate::{DataError, Field, Logical, Schema, Type, Value, decimal, java};
 
 /// The prefix of the name that Java gives a number which its enum lacks.
 pub(super) const UNKNOWN_SYMBOL: &str = "UNKNOWN_ENUM_VALUE_";
@@ -27,23 +27,24 @@ pub(in crate::codec) fn decode(
     options: Options,
     payload: &[u8],
 ) -> Result<Value, DataError> {
-    ValueDecoder {
-        options,
-        budget: Budget::new(payload.len()),
-    }
-    .message(&parse(message, payload)?, schema)
+    ValueDecoder::new(options, payload.len()).message(&parse(message, payload)?, schema)
 }
 
 /// The state of converting one Protobuf record to a value.
-struct ValueDecoder {
+pub(super) struct ValueDecoder {
     options: Options,
-    budget: Budget,
+    pub budget: Budget,
 }
 
 impl ValueDecoder {
+    pub(super) fn new(options: Options, record_bytes: usize) -> Self {
+        let budget = Budget::new(record_bytes);
+        Self { options, budget }
+    }
+
     /// Converts a Protobuf message to a Connect value of `schema`. Without a schema, an ordinary
     /// message becomes a map of its fields.
-    fn message(
+    pub(super) fn message(
         &mut self,
         message: &DynamicMessage,
         schema: Option<&Schema>,
@@ -104,25 +105,38 @@ impl ValueDecoder {
         schema: &Schema,
     ) -> Result<Vec<Value>, DataError> {
         self.budget.spend(schema.fields().len())?;
-        let descriptor = message.descriptor();
-        let values =
-            schema
-                .fields()
-                .iter()
-                .map(|own| match descriptor.get_field_by_name(own.name()) {
-                    Some(field) if !is_oneof(own.schema()) => {
-                        self.field(message, &field, Some(own.schema()))
-                    }
-                    _ => {
-                        let members = self.structure(message, own.schema())?;
-                        Ok(if members.iter().all(Value::is_null) {
-                            Value::Null
-                        } else {
-                            Value::Struct(members)
-                        })
-                    }
-                });
-        values.collect()
+        let fields = schema.fields().iter();
+        fields.map(|own| self.member(message, own)).collect()
+    }
+
+    /// Returns one field of a message's struct, which stands for a field or for a `oneof`.
+    pub(super) fn member(
+        &mut self,
+        message: &DynamicMessage,
+        own: &Field,
+    ) -> Result<Value, DataError> {
+        match message.descriptor().get_field_by_name(own.name()) {
+            Some(field) if !is_oneof(own.schema()) => {
+                self.field(message, &field, Some(own.schema()))
+            }
+            _ => {
+                let members = self.structure(message, own.schema())?;
+                Ok(if members.iter().all(Value::is_null) {
+                    Value::Null
+                } else {
+                    Value::Struct(members)
+                })
+            }
+        }
+    }
+
+    /// Connect has no unsigned type. Under a schema the bits are kept, as in Java.
+    pub(super) fn unsigned(&self, number: u64, has_schema: bool) -> Value {
+        if has_schema && !self.options.is_exact || i64::try_from(number).is_ok() {
+            number.cast_signed().into()
+        } else {
+            Value::Decimal(number.into())
+        }
     }
 
     /// Converts one field of a Protobuf message to a Connect value. An unset field becomes null if
@@ -206,13 +220,7 @@ impl ValueDecoder {
             },
             Reflected::I64(number) => (*number).into(),
             Reflected::U32(number) => i64::from(*number).into(),
-            // Connect has no unsigned type. The bits are kept, as in Java.
-            Reflected::U64(number)
-                if schema.is_some() && !self.options.is_exact || i64::try_from(*number).is_ok() =>
-            {
-                number.cast_signed().into()
-            }
-            Reflected::U64(number) => Value::Decimal((*number).into()),
+            Reflected::U64(number) => self.unsigned(*number, schema.is_some()),
             Reflected::F32(number) => (*number).into(),
             Reflected::F64(number) => (*number).into(),
             Reflected::String(text) => text.as_str().into(),
