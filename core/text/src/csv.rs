@@ -49,13 +49,29 @@ impl Dialect<'_> {
 
     fn write_field(&self, out: &mut String, text: &str, is_quoted: bool) {
         // PostgreSQL takes `\.` for the end of the data.
-        let needs_quotes = [self.null, "\\."].contains(&text)
-            || text.contains(self.delimiter)
-            || text.contains(['"', '\n', '\r']);
-        if is_quoted || needs_quotes {
-            out.extend(["\"", &text.replace('"', "\"\""), "\""]);
-        } else {
-            out.push_str(text);
+        let needs_quotes = text == self.null || text == "\\." || self.has_special(text);
+        if !is_quoted && !needs_quotes {
+            return out.push_str(text);
+        }
+
+        out.push('"');
+        for piece in text.split_inclusive('"') {
+            out.push_str(piece);
+            if piece.ends_with('"') {
+                out.push('"');
+            }
+        }
+        out.push('"');
+    }
+
+    /// Tells whether `text` has the delimiter, a quote or a line break.
+    fn has_special(&self, text: &str) -> bool {
+        let is_special = |byte: &u8| matches!(byte, b'"' | b'\n' | b'\r');
+        match self.delimiter.as_bytes() {
+            [delimiter] => text
+                .bytes()
+                .any(|byte| is_special(&byte) || byte == *delimiter),
+            _ => text.as_bytes().iter().any(is_special) || text.contains(self.delimiter),
         }
     }
 }

@@ -37,17 +37,20 @@ fn align(headings: &[&str], mut rows: Vec<Vec<String>>) -> String {
 
     let mut text = String::new();
     for row in &rows {
-        let mut line = String::new();
+        // Blanks are written only before a further cell, since the last column may be very wide.
+        let mut blanks = 0;
         for ((cell, width), heading) in row.iter().zip(&widths).zip(headings) {
-            let blanks = " ".repeat(width - cell.width());
-            let (left, right) = if heading.starts_with('>') {
-                (&blanks, cell)
-            } else {
-                (cell, &blanks)
-            };
-            line.extend([left, right, "  "]);
+            let room = width - cell.width();
+            let left = if heading.starts_with('>') { room } else { 0 };
+            blanks += left;
+            if !cell.is_empty() {
+                text.extend(std::iter::repeat_n(' ', std::mem::take(&mut blanks)));
+                text.push_str(cell);
+            }
+            blanks += room - left + 2;
         }
-        text.extend([line.trim_end(), "\n"]);
+        text.truncate(text.trim_end_matches(' ').len());
+        text.push('\n');
     }
     text
 }

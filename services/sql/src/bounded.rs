@@ -15,6 +15,7 @@ mod explain;
 mod infer;
 mod input;
 mod key;
+mod key_set;
 mod lowering;
 mod memory;
 mod operator;

@@ -26,7 +26,7 @@ mod text;
 mod time;
 mod url;
 
-pub(crate) use self::aggregate::{Aggregate, digest};
+pub(crate) use self::aggregate::{Aggregate, Positions, digest};
 use self::aggregate::{Aggregator, Binding};
 use self::call::Call;
 pub(crate) use self::call::{BoundCall, call_with, compile_call, compile_table_call};

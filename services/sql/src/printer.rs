@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::str::FromStr;
 
-use ottla_formats::json::Json;
+use ottla_formats::json::{Json, Writer};
 use ottla_formats::topic::is_envelope_row;
 use ottla_text::csv;
 use unicode_width::UnicodeWidthStr as _;
@@ -69,17 +69,17 @@ impl Cell {
         {
             let text = values::postgres::text(value, ty);
             return if label == Label::Json {
-                Self::of_json(&text)
+                Self::of_json(text)
             } else {
                 Self::Text(text)
             };
         } else if let Value::String(text) = value {
-            return Self::Text(text.to_string());
+            return Self::Text(String::from(&**text));
         }
 
-        let mut json = String::new();
-        values::write_json(&mut json, value, ty);
-        Self::of_json(&json)
+        let mut writer = Writer::text();
+        values::write(&mut writer, value, ty);
+        Self::of_json(writer.finish())
     }
 
     /// Returns the text that a table shows for the cell.
@@ -91,14 +91,13 @@ impl Cell {
     }
 
     /// Creates a cell from one well-formed JSON value.
-    pub fn of_json(json: &str) -> Self {
+    pub fn of_json(json: impl Into<String>) -> Self {
+        let json = json.into();
         match json.as_bytes().first() {
             None | Some(b'n') => Self::Null,
-            Some(b'"') => {
-                Self::Text(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
-            }
-            Some(b'-' | b'0'..=b'9') => Self::Number(json.to_owned()),
-            Some(_) => Self::Json(json.to_owned()),
+            Some(b'"') => Self::Text(serde_json::from_str(&json).unwrap_or(json)),
+            Some(b'-' | b'0'..=b'9') => Self::Number(json),
+            Some(_) => Self::Json(json),
         }
     }
 }
@@ -211,7 +210,7 @@ impl<W: Write> Printer<W> {
             let fields = match json(payload) {
                 Json::Object(fields) => fields
                     .values()
-                    .map(|value| Cell::of_json(&value.to_string()))
+                    .map(|value| Cell::of_json(value.to_string()))
                     .collect(),
                 _ => vec![Cell::Null; count],
             };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::change::Change;
+use super::held;
 use super::seen::{Marker, Seen};
 use super::{SessionWindows, TimeWindows};
 use crate::serdes::bytes_of;
@@ -89,6 +90,17 @@ impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
         key: W,
         before: Option<(A, i64)>,
     ) -> Result {
+        let update = self.folded(cx, key, before)?;
+        cx.update(Some(self.aggregate.store), update)
+    }
+
+    /// Returns the table's update that [`Self::onto`] stores.
+    fn folded<W: Serde>(
+        &self,
+        cx: &mut Context<'_, W, Change<A>>,
+        key: W,
+        before: Option<(A, i64)>,
+    ) -> Result<Record<W, Change<A>>> {
         let store = self.aggregate.store;
         let record = self.record;
         let (before, its_time) = before.unzip();
@@ -109,18 +121,16 @@ impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
         };
         let value = marked.as_ref().unwrap_or(&record.value);
         let change = Change::new((self.add)(&record.key, value, before), old);
-        cx.update(
-            Some(store),
-            record
-                .with(key, change)
-                .with_timestamp(record.timestamp.max(its_time.unwrap_or(0))),
-        )
+        let timestamp = record.timestamp.max(its_time.unwrap_or(0));
+        Ok(record.with(key, change).with_timestamp(timestamp))
     }
 
     /// Adds the record to the aggregate that the store holds for `key`.
     fn add_to_stored<W: Serde>(&self, cx: &mut Context<'_, W, Change<A>>, key: W) -> Result {
-        let before = cx.task.reader(self.aggregate.store).get(&key)?;
-        self.onto(cx, key, before)
+        let store = self.aggregate.store;
+        let (before, place) = held::take(cx.task, store, &key)?;
+        let update = self.folded(cx, key, before)?;
+        held::put(cx, store, place, update)
     }
 }
 

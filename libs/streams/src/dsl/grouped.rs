@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::aggregate::{Add, Aggregate, Fixed, Fold, Initial, Merge, Unwindowed, Windows};
 use super::change::Change;
 use super::graph::OldValueSource;
+use super::held;
 use super::seen::{Marker, Seen};
 use super::{GraphPosition, KTable, Materialized, SessionWindows};
 use crate::state::Layout;
@@ -162,7 +163,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
                 .unwrap_or_else(|| place.topology().stores[aggregate.store].name.clone());
             let add = add.clone();
             let marker = marker.clone();
-            let step = NodeKind::step(move |cx, record: Record<K, V>| {
+            let step = held::aggregation(aggregate.store, move |cx, record: Record<K, V>| {
                 if record.key.is_null() {
                     Ok(())
                 } else {

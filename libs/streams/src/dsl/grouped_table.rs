@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use super::change::Change;
-use super::{GraphPosition, KTable, Materialized};
+use super::{GraphPosition, KTable, Materialized, held};
 use crate::topology::NodeKind;
 use crate::{Context, Record, Serde, Shared};
 
@@ -129,9 +129,11 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         let source = place.part("-source", "KSTREAM-SOURCE");
         let topic = format!("{}-repartition", self.topic.as_ref().unwrap_or(&store.name));
         let store = place.topology().declare_store(store);
-        let step = NodeKind::step(
+        let step = held::aggregation(
+            store,
             move |cx: &mut Context<'_, K, Change<A>>, record: Record<K, Change<V>>| {
-                let (mut so_far, its_time) = cx.task.reader(store).get::<A>(&record.key)?.unzip();
+                let (stored, place) = held::take::<K, A>(cx.task, store, &record.key)?;
+                let (mut so_far, its_time) = stored.unzip();
                 let before = if cx.needs_old_value(store) {
                     so_far.as_ref().cloned()
                 } else {
@@ -148,12 +150,8 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
                 }
 
                 let timestamp = record.timestamp.max(its_time.unwrap_or(0));
-                cx.update(
-                    Some(store),
-                    record
-                        .with_value(Change::new(so_far, before))
-                        .with_timestamp(timestamp),
-                )
+                let update = record.with_value(Change::new(so_far, before));
+                held::put(cx, store, place, update.with_timestamp(timestamp))
             },
         );
 

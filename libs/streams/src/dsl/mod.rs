@@ -9,6 +9,7 @@ mod foreign_key;
 mod graph;
 mod grouped;
 mod grouped_table;
+mod held;
 mod lookup;
 mod seen;
 mod sliding;

@@ -20,7 +20,7 @@ mod schedule;
 mod time;
 mod writes;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -82,7 +82,7 @@ pub(crate) struct Task {
     pub node_times: BTreeMap<NodeId, i64>,
     pub bounds: StreamTimeBounds,
     /// The in-memory state that the processors of each store share.
-    notes: BTreeMap<StoreId, Box<dyn SharedStoreState>>,
+    notes: BTreeMap<(StoreId, TypeId), Box<dyn SharedStoreState>>,
     pub wall_clock: i64,
     /// The input record that is being processed.
     pub input: Option<ConsumerRecord>,
@@ -321,13 +321,11 @@ impl Task {
     }
 
     /// Returns the auxiliary in-memory state that the processors using `store` share, creating it
-    /// on first use. Panics if they ask for different types `T`.
+    /// on first use.
     pub(crate) fn notes<T: Clone + Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
-        let entry = self.notes.entry(store);
+        let entry = self.notes.entry((store, TypeId::of::<T>()));
         let notes: &mut dyn Any = &mut **entry.or_insert_with(|| Box::new(T::default()));
-        notes
-            .downcast_mut()
-            .expect("the users of a store agree on its notes")
+        notes.downcast_mut().expect("its key has its type")
     }
 }
 

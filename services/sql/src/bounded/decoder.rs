@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_formats::json::RowDecoder;
-
 use super::input::RecordSemantics;
 use crate::catalog::{Role, Source};
 use crate::expression::{Context, Expression};
-use crate::format::{ObjectColumns, RawRecord, ReadError, Reading, Registry, RowReader};
+use crate::format::{
+    ObjectColumns, RawRecord, ReadError, Reading, Registry, RowBuffers, RowReader,
+};
 use crate::syntax::{Expr, ExprKind};
 use crate::{Result, Value};
 
@@ -105,9 +105,9 @@ impl Decoder {
         Ok(reading)
     }
 
-    /// Returns the decoder that [`Decoder::read_again`] can use for plain JSON.
-    pub(super) fn row_decoder(&self) -> Option<RowDecoder<'_>> {
-        self.rows.row_decoder()
+    /// Returns the buffers for [`Decoder::read_again`].
+    pub(super) fn buffers(&self) -> RowBuffers<'_> {
+        self.rows.buffers()
     }
 
     /// Decodes a record into a `row` that is empty or holds an earlier record. Returns `None` if
@@ -115,15 +115,12 @@ impl Decoder {
     #[inline]
     pub(super) fn read_again(
         &self,
-        json: Option<&mut RowDecoder<'_>>,
+        buffers: &mut RowBuffers<'_>,
         record: &RawRecord<'_>,
         row: &mut Vec<Value>,
         reading: &mut Reading,
     ) -> Option<()> {
-        if json
-            .and_then(|json| self.rows.refill(json, record, row, reading))
-            .is_none()
-        {
+        if self.rows.refill(buffers, record, row, reading).is_none() {
             *reading = self.rows.read(record, row).ok()?;
         }
         self.objects.attach_original_json(record.value, row);

@@ -3,8 +3,6 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use indexmap::Equivalent;
-
 use crate::expression::{Context, Expression};
 use crate::syntax::Order;
 use crate::{Value, values};
@@ -45,7 +43,7 @@ impl Key {
 
 impl PartialEq for Key {
     fn eq(&self, other: &Self) -> bool {
-        KeyRef(&self.0).equivalent(other)
+        KeyRef(&self.0) == KeyRef(&other.0)
     }
 }
 
@@ -57,13 +55,13 @@ impl Hash for Key {
     }
 }
 
-impl Equivalent<Key> for KeyRef<'_> {
-    fn equivalent(&self, key: &Key) -> bool {
+impl PartialEq for KeyRef<'_> {
+    fn eq(&self, key: &Self) -> bool {
         self.0.len() == key.0.len()
             && self
                 .0
                 .iter()
-                .zip(&key.0)
+                .zip(key.0)
                 .all(|(a, b)| values::are_alike_by_standard(a, b))
     }
 }

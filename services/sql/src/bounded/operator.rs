@@ -1,7 +1,9 @@
 //! The operator interface of a plan, and the operators that buffer no rows.
 
+mod frame;
 pub(super) mod groups;
 pub(super) mod join;
+pub(super) mod ranges;
 pub(super) mod sets;
 pub(super) mod top_n;
 pub(super) mod window;

@@ -1,9 +1,7 @@
 //! [`PartialGroups`]: what a worker hands to a `GROUP BY` in place of rows.
 
-use foldhash::fast::RandomState;
-use indexmap::IndexSet;
-
-use super::key::{Key, KeyRef};
+use super::key::Key;
+use super::key_set::KeySet;
 use super::operator::groups::{Call, Rule};
 use crate::Value;
 use crate::expression::Context;
@@ -11,8 +9,8 @@ use crate::expression::Context;
 /// The groups of some consecutive records.
 #[derive(Debug, Default)]
 pub(super) struct PartialGroups {
-    /// In the order of each group's first row. The few keys of a batch can do with a quick hash.
-    pub keys: IndexSet<Key, RandomState>,
+    /// In the order of each group's first row.
+    pub keys: KeySet,
     /// For each row, the position of its key.
     pub rows: Vec<usize>,
     /// For each aggregate of the rule, what it has got.
@@ -80,7 +78,8 @@ impl PartialGroups {
             }
             &self.key.0
         };
-        if let Some(group) = self.keys.get_index_of(&KeyRef(key)) {
+        let (group, is_new) = self.keys.insert(key);
+        if !is_new {
             return Some(group);
         }
 
@@ -92,7 +91,7 @@ impl PartialGroups {
                 states.push(call.aggregate.initial());
             }
         }
-        Some(self.keys.insert_full(Key(key.to_vec())).0)
+        Some(group)
     }
 }
 

@@ -4,6 +4,7 @@ mod demands;
 mod from;
 mod joins;
 mod names;
+mod ranges;
 mod selection;
 mod windows;
 
@@ -16,6 +17,7 @@ use self::names::{EnclosingQuery, Namespace};
 use super::lowering::Lowering;
 use super::memory::Memory;
 use super::operator::join::{MaterializedScan, SharedTable};
+use super::operator::ranges::Bounds;
 use super::operator::sets::{Distinct, IntersectOrExcept, UnionAll};
 use super::operator::{Filter, Project, Stage, Tree, Values};
 use super::reader::Reader;
@@ -486,10 +488,12 @@ impl<'a> Planner<'a> {
         &mut self,
         flow: Pipeline,
         keys: Vec<Expression>,
+        range: Option<Bounds>,
         kept: Vec<usize>,
         holder: &'static str,
     ) -> SharedTable {
-        let stage = Stage::new(flow.tree, keys, kept, self.memory.new_reservation(holder));
+        let mut stage = Stage::new(flow.tree, keys, kept, self.memory.new_reservation(holder));
+        stage.range = range;
         let table = Arc::clone(&stage.result);
         self.scans.extend(flow.scans);
         self.stages.push_back(stage);
@@ -502,6 +506,7 @@ impl<'a> Planner<'a> {
         let table = self.add_stage(
             planned.flow.clone(),
             Vec::new(),
+            None,
             (0..planned.types.len()).collect(),
             holder,
         );

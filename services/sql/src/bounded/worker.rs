@@ -11,7 +11,6 @@ use std::sync::Arc;
 use ottla_base::ids::TopicPartition;
 use ottla_client::ConsumerRecord;
 use ottla_client::consumer::OpenBatch;
-use ottla_formats::json::RowDecoder;
 
 use super::Plan;
 use super::decoder::Decoder;
@@ -20,7 +19,7 @@ use super::operator::groups::Rule;
 use super::partial_groups::PartialGroups;
 use super::reader::RowOrigin;
 use crate::expression::{Context, Expression};
-use crate::format::{RawRecord, Reading, RowEffect};
+use crate::format::{RawRecord, Reading, RowBuffers, RowEffect};
 use crate::{Error, Result, Value};
 
 /// The part of a topic scan that runs on worker threads: it decodes and filters records in parallel
@@ -70,7 +69,7 @@ struct BatchBuilder<'a> {
     filters: &'a [Expression],
     grouping: Option<&'a Rule>,
     context: &'a mut Context,
-    json: Option<RowDecoder<'a>>,
+    buffers: RowBuffers<'a>,
     /// The columns of the current record.
     row: Vec<Value>,
     reading: Reading,
@@ -144,7 +143,7 @@ impl Worker {
     /// query is cancelled, the batch is left incomplete and the query fails later.
     pub fn read(&mut self, records: &[ConsumerRecord]) -> Batch {
         let mut builder = self.builder();
-        builder.json = builder.decoder.row_decoder();
+        builder.buffers = builder.decoder.buffers();
         for record in records {
             if builder.context.check_cancellation().is_err() {
                 break;
@@ -159,7 +158,7 @@ impl Worker {
     /// Reads like [`Self::read`], from records that are still in their Kafka batches.
     pub fn read_batches(&mut self, batches: &[OpenBatch]) -> Batch {
         let mut builder = self.builder();
-        builder.json = builder.decoder.row_decoder();
+        builder.buffers = builder.decoder.buffers();
         for batch in batches {
             builder.add_batch(batch);
         }
@@ -186,7 +185,7 @@ impl Worker {
             filters: &self.filters,
             grouping: self.grouping.as_deref(),
             context: &mut self.context,
-            json: None,
+            buffers: RowBuffers::default(),
             row: Vec::new(),
             reading: Reading::default(),
             groups: PartialGroups::default(),
@@ -267,7 +266,7 @@ impl BatchBuilder<'_> {
     #[inline]
     fn decode(&mut self, record: &RawRecord<'_>) -> Option<bool> {
         self.decoder
-            .read_again(self.json.as_mut(), record, &mut self.row, &mut self.reading)?;
+            .read_again(&mut self.buffers, record, &mut self.row, &mut self.reading)?;
         let reading = &self.reading;
         if reading.unfit > 0
             || reading.has_doubt && self.decoder.meaning == RecordSemantics::Record
@@ -295,7 +294,7 @@ impl BatchBuilder<'_> {
 
     /// Moves the partial groups into the batch, so that the next item follows their records.
     fn end_groups(&mut self) {
-        if !self.groups.keys.is_empty() {
+        if self.groups.keys.len() > 0 {
             self.batch
                 .items
                 .push_back(Item::Groups(Box::new(std::mem::take(&mut self.groups))));

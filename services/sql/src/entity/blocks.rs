@@ -461,7 +461,7 @@ fn cell(value: &Json) -> Cell {
         Json::String(text) if text.contains('\n') => {
             Cell::Text(text.lines().map(str::trim).collect::<Vec<_>>().join(" "))
         }
-        other => Cell::of_json(&other.to_string()),
+        other => Cell::of_json(other.to_string()),
     }
 }
 

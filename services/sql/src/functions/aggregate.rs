@@ -4,6 +4,7 @@ mod bounded;
 mod distinct;
 mod exact;
 mod kept;
+mod positions;
 mod sketch;
 mod sums;
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 pub(super) use self::bounded::{BOUNDED, POSTGRES};
 pub(crate) use self::distinct::digest;
 use self::kept::{ByOffset, Collect, MinMax, TopK, ValueCounts};
+pub(crate) use self::positions::Positions;
 use self::sums::{Count, Moments, Statistic, Sum};
 use super::{Category, Form, Function, Implementation, NUMBERS, ORDERED, overload};
 use crate::expression::{
@@ -200,6 +202,12 @@ pub(super) trait Aggregator: Debug + Send + Sync {
         context: &mut Context,
     ) -> Result<(), EvaluationError>;
 
+    /// Adds `input` if `more` is 1, and takes it out if that is −1, finding its earlier occurrences
+    /// by `positions`. Returns false, and does nothing, if the aggregate searches no values.
+    fn update_found(&self, _: &mut Value, _: &Value, _more: i64, _: &mut Positions) -> bool {
+        false
+    }
+
     /// Merges the aggregate state in the second argument into that in the first. The default does
     /// nothing, which serves the aggregates that neither split nor run in session windows.
     fn merge(&self, _: &mut Value, _: Value) {}
@@ -208,6 +216,12 @@ pub(super) trait Aggregator: Debug + Send + Sync {
     /// the state of them all.
     fn splits(&self) -> bool {
         false
+    }
+
+    /// Tells whether a state is small and can be merged, so that a frame can slide over such
+    /// states.
+    fn slides(&self) -> bool {
+        self.splits()
     }
 
     /// Returns whether an input can be removed from the state again, as aggregating a table
@@ -363,17 +377,23 @@ impl Aggregate {
         self.method.initial()
     }
 
-    /// Adds a row to the aggregate's `state`. On failure the state is unchanged, and the error
-    /// message says why.
-    pub(crate) fn add(
+    /// Adds a row to the aggregate's `state` if `more` is 1, and takes it out if that is −1. On
+    /// failure the state is unchanged, and the message says why. `positions` belongs to the state.
+    pub(crate) fn update(
         &self,
         state: &mut Value,
+        positions: &mut Positions,
         row: &[Value],
+        more: i64,
         context: &mut Context,
     ) -> Result<(), String> {
         let input = self.input(row, context);
-        self.add_input(state, &input, context)
-            .map_err(|failure| format!("{}: {}", self.name, failure.0))
+        let updated = match more {
+            _ if self.method.update_found(state, &input, more, positions) => Ok(()),
+            ..0 => self.undo_input(state, &input),
+            _ => self.add_input(state, &input, context),
+        };
+        updated.map_err(|failure| format!("{}: {}", self.name, failure.0))
     }
 
     /// Evaluates the aggregate's arguments for a row, as a struct if there are several.
@@ -397,6 +417,16 @@ impl Aggregate {
         self.input.is_plain() && self.method.splits() && !self.is_distinct
     }
 
+    /// Tells whether a moving frame can be computed by merging the states of its parts.
+    pub(crate) fn slides(&self) -> bool {
+        self.method.slides() && !self.is_distinct
+    }
+
+    /// Tells whether this is `COUNT(DISTINCT …)`.
+    pub(crate) fn counts_distinct(&self) -> bool {
+        self.is_distinct && self.name.starts_with("COUNT")
+    }
+
     /// Merges the state of a later session window into `state`.
     pub(crate) fn merge(&self, state: &mut Value, other: Value) {
         self.method.merge(state, other);
@@ -406,19 +436,6 @@ impl Aggregate {
     /// a table requires that, since its rows get updated and deleted.
     pub(crate) fn can_undo(&self) -> bool {
         self.method.can_undo() && !self.is_distinct
-    }
-
-    /// Retracts a row that was added earlier.
-    pub(crate) fn undo(
-        &self,
-        state: &mut Value,
-        row: &[Value],
-        context: &mut Context,
-    ) -> Result<(), String> {
-        let input = self.input(row, context);
-        self.method
-            .undo(state, &input)
-            .map_err(|failure| format!("{}: {}", self.name, failure.0))
     }
 
     /// Tells whether an input can be taken out of the state again, by [`Self::undo_input`].

@@ -40,11 +40,14 @@ fn aggregate(call: &str) -> Aggregate {
 
 fn state(aggregate: &Aggregate, rows: impl IntoIterator<Item = (usize, Option<i32>)>) -> Value {
     let mut state = aggregate.initial();
+    let mut positions = Positions::default();
     for (offset, x) in rows {
         aggregate
-            .add(
+            .update(
                 &mut state,
+                &mut positions,
                 &[x.into()],
+                1,
                 &mut Context::new(0, 0).at_offset(offset as i64),
             )
             .unwrap();
@@ -131,7 +134,13 @@ fn merging_and_undoing_agree_with_adding() {
         if aggregate.can_undo() {
             let mut undone = state(&aggregate, [(0, Some(10))].into_iter().chain(rows()));
             aggregate
-                .undo(&mut undone, &[10.into()], &mut Context::new(0, 0))
+                .update(
+                    &mut undone,
+                    &mut Positions::default(),
+                    &[10.into()],
+                    -1,
+                    &mut Context::new(0, 0),
+                )
                 .unwrap();
             assert_eq!(aggregate.result(&undone), whole, "{}", function.name);
         }

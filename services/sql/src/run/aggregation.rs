@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_streams::{
     Fixed, KGroupedStream, KStream, KTable, Materialized, Seen, Serde, Session, SessionWindows,
     Suppressed, TimeWindows, Windowed,
@@ -16,7 +17,7 @@ use super::topology::{Flow, RESULT_STORE, TopologyAssembler};
 use crate::Value;
 use crate::catalog::Creation;
 use crate::expression::{Context, Expression};
-use crate::functions::{Aggregate, digest};
+use crate::functions::{Aggregate, Positions, digest};
 use crate::plan::Aggregation;
 use crate::syntax::{Window, WindowKind};
 
@@ -68,7 +69,38 @@ struct AggregationInner {
     evaluator: Evaluator,
 }
 
-type UpdateFn = fn(&Aggregate, &mut Value, &[Value], &mut Context) -> Result<(), String>;
+/// The states of a group's aggregates. Only the row is stored.
+#[derive(Clone, Default)]
+struct States {
+    row: Row,
+    /// The index of each state. It is empty until a row is added.
+    positions: Vec<Positions>,
+}
+
+impl From<Row> for States {
+    fn from(row: Row) -> Self {
+        let positions = Vec::new();
+        Self { row, positions }
+    }
+}
+
+impl Serde for States {
+    fn serialize(&self) -> ottla_streams::Result<Option<Bytes>> {
+        self.row.serialize()
+    }
+
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> ottla_streams::Result<bool> {
+        self.row.serialize_into(bytes)
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> ottla_streams::Result<Self> {
+        Row::deserialize(bytes).map(Self::from)
+    }
+
+    fn is_null(&self) -> bool {
+        self.row.is_null()
+    }
+}
 
 /// Adds the query's aggregation to the topology, and returns the stream of its result rows.
 pub(super) fn aggregate(
@@ -79,15 +111,13 @@ pub(super) fn aggregate(
     let [selector, keeper, initializer, adder, subtractor] = [(); 5].map(|()| finisher.clone());
     let is_table = !matches!(flow, Flow::Events(_));
     let initial = move || initializer.initial(is_table);
-    let add = move |_: &Key, row: &Row, states| adder.update_states(states, row, Aggregate::add, 1);
+    let add = move |_: &Key, row: &Row, states| adder.update_states(states, row, 1);
     let Flow::Events(events) = flow else {
         let rows = assembly.select(flow, "Rows", move |row| keeper.kept(row));
         let groups = rows
             .named(GROUP_BY)
             .group_by(move |_, row| (selector.key(row), row.clone()));
-        let undo = move |_: &Key, row: &Row, states| {
-            subtractor.update_states(states, row, Aggregate::undo, -1)
-        };
+        let undo = move |_: &Key, row: &Row, states| subtractor.update_states(states, row, -1);
         return finisher.emit(
             &groups
                 .materialized(RESULT_STORE)
@@ -251,31 +281,30 @@ impl SharedAggregation {
 
     /// Returns a row with the initial state of each aggregate. Over a table the number of the
     /// group's rows follows, since a group without rows has to be deleted.
-    fn initial(&self, is_table: bool) -> Row {
+    fn initial(&self, is_table: bool) -> States {
         let mut states: Vec<_> = self.aggregates().iter().map(Aggregate::initial).collect();
         if is_table {
             states.push(Value::Int64(0));
         }
-        Row::of(states)
+        Row::of(states).into()
     }
 
-    /// Applies `row` to a group's aggregate `states`, calling `apply` for each aggregate, and
-    /// returns the new states. The group gains `more_rows`. An aggregate that fails stops the
-    /// query, since all later results of its group would be wrong.
-    fn update_states(&self, mut states: Row, row: &Row, apply: UpdateFn, more_rows: i64) -> Row {
+    /// Adds `row` to a group's `states` if `more_rows` is 1, and takes it out if that is −1. An
+    /// aggregate that fails stops the query, since all later results of its group would be wrong.
+    fn update_states(&self, mut states: States, row: &Row, more_rows: i64) -> States {
         let evaluator = &self.0.evaluator;
         // A shorter row was not written by this query, but by another producer of its topic.
         let row = row
             .0
             .as_ref()
             .filter(|row| row.len() >= self.0.aggregation.kept.len());
-        let Some((row, values)) = row.zip(states.0.as_mut()) else {
+        let Some((row, values)) = row.zip(states.row.0.as_mut()) else {
             return states;
         };
         if let Some(Value::Int64(rows)) = values.get_mut(self.aggregates().len()) {
             *rows += more_rows;
             if *rows == 0 {
-                return Row::NULL;
+                return States::default();
             }
         }
 
@@ -285,10 +314,16 @@ impl SharedAggregation {
         }
         let mut marks = row.iter().rev();
         let mut is_new = || marks.next() == Some(&Value::Boolean(true));
+        states
+            .positions
+            .resize_with(values.len(), Positions::default);
         evaluator.run(|cx| {
-            for (aggregate, state) in self.aggregates().iter().zip(values.iter_mut()) {
+            let all = values.iter_mut().zip(&mut states.positions);
+            for (aggregate, (state, positions)) in self.aggregates().iter().zip(all) {
                 if !aggregate.is_distinct || is_new() {
-                    apply(aggregate, state, &row, cx).unwrap_or_else(ottla_streams::raise);
+                    aggregate
+                        .update(state, positions, &row, more_rows, cx)
+                        .unwrap_or_else(ottla_streams::raise);
                 }
             }
         });
@@ -323,17 +358,18 @@ impl SharedAggregation {
     }
 
     /// Combines the aggregate states of two sessions that merge.
-    fn merge(&self, mut states: Row, others: Row) -> Row {
+    fn merge(&self, states: States, others: States) -> States {
+        let mut states = states.row;
         let pairs = states
             .0
             .iter_mut()
             .flatten()
-            .zip(others.0.into_iter().flatten());
+            .zip(others.row.0.into_iter().flatten());
         self.aggregates()
             .iter()
             .zip(pairs)
             .for_each(|(aggregate, (state, other))| aggregate.merge(state, other));
-        states
+        states.into()
     }
 
     /// Computes the result row of one `GROUP BY` key from its aggregate states, or a null row if
@@ -377,7 +413,7 @@ impl SharedAggregation {
     /// FINAL`, the suppression `rule` holds each result back until its window closes.
     fn emit_windows<G: GroupKey>(
         &self,
-        table: &KTable<G, Row>,
+        table: &KTable<G, States>,
         rule: Suppressed<G>,
     ) -> KStream<Key, Row> {
         if !self.0.aggregation.is_final {
@@ -388,27 +424,27 @@ impl SharedAggregation {
     }
 
     /// Streams the updates of an aggregate table as result rows, applying any `HAVING`.
-    fn emit<G: GroupKey>(&self, table: &KTable<G, Row>) -> KStream<Key, Row> {
+    fn emit<G: GroupKey>(&self, table: &KTable<G, States>) -> KStream<Key, Row> {
         if self.0.aggregation.having.is_none() {
             return self.result_rows(table);
         }
         // The filter drops the deletions of groups that were never there.
         let this = self.clone();
-        let rows =
-            table.map_values(move |group, states| this.finish(&group.clone().into_key(), states));
+        let rows = table
+            .map_values(move |group, states| this.finish(&group.clone().into_key(), states.row));
         let changes = rows.named("Having").filter(|_, _| true).to_stream();
         changes.map(|group, row| (group.into_key(), row.unwrap_or_default()))
     }
 
     /// Streams the table's changes, converting each group's aggregate states to its result row.
-    fn result_rows<G: GroupKey>(&self, table: &KTable<G, Row>) -> KStream<Key, Row> {
+    fn result_rows<G: GroupKey>(&self, table: &KTable<G, States>) -> KStream<Key, Row> {
         let this = self.clone();
         table
             .to_stream()
             .named("Project")
             .map(move |group, states| {
                 let key = group.into_key();
-                let row = this.finish(&key, states.unwrap_or_default());
+                let row = this.finish(&key, states.unwrap_or_default().row);
                 (key, row)
             })
     }

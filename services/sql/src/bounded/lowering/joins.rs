@@ -19,6 +19,7 @@ impl Lowering<'_> {
                 table,
                 keys,
                 columns,
+                ..
             } => {
                 if rule.keeps_held && self.domain.is_some() {
                     return Err(Error::not_built(

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use indexmap::{IndexMap, IndexSet};
-
 use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::{Step, join_texts};
 use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::key_set::KeySet;
 use crate::bounded::lowering::Lowering;
-use crate::bounded::memory::MemoryReservation;
+use crate::bounded::memory::{MemoryReservation, estimated_row_bytes};
 use crate::bounded::partial_groups::{Partial, PartialGroups};
 use crate::expression::Expression;
 use crate::functions::Aggregate;
@@ -21,12 +20,13 @@ use crate::{Result, Value};
 pub(in crate::bounded) struct HashAggregate {
     input: Option<Tree>,
     rule: Arc<Rule>,
-    /// The aggregates' states by key, in the order of each group's first row. With several grouping
-    /// sets, a key ends with the index of its set.
-    states: IndexMap<Key, Vec<Value>>,
-    /// The inputs already seen by DISTINCT aggregates, with the indexes of the group and the
-    /// aggregate.
-    seen: IndexSet<(usize, usize, Key)>,
+    /// In the order of each group's first row. With several grouping sets, a key ends with the
+    /// index of its set.
+    keys: KeySet,
+    /// The state of each aggregate, for one group after the other.
+    states: Vec<Value>,
+    /// The inputs that DISTINCT aggregates have seen, each after the index of its state.
+    seen: KeySet,
     row: Vec<Value>,
     key: Key,
     released: usize,
@@ -70,10 +70,11 @@ impl HashAggregate {
         rule: Arc<Rule>,
         account: MemoryReservation,
     ) -> Tree {
-        let (states, seen, row, key) = Default::default();
+        let (keys, states, seen, row, key) = Default::default();
         Box::new(Self {
             input: Some(input),
             rule,
+            keys,
             states,
             seen,
             row,
@@ -96,7 +97,8 @@ impl HashAggregate {
             Key(values.chain([Value::Int64(set as i64)]).collect())
         });
         let key = of_set.as_ref().unwrap_or(&self.key);
-        if let Some(group) = self.states.get_index_of(key) {
+        let (group, is_new) = self.keys.insert(&key.0);
+        if !is_new {
             return Ok(group);
         }
 
@@ -107,29 +109,24 @@ impl HashAggregate {
                 Value::Array(Vec::new())
             }
         };
-        let states: Vec<_> = self.rule.calls.iter().map(initial).collect();
-        self.account
-            .hold(&key.0)
-            .and_then(|()| self.account.hold(&states))?;
-        Ok(self.states.insert_full(key.clone(), states).0)
+        let start = self.states.len();
+        self.states.extend(self.rule.calls.iter().map(initial));
+        self.account.hold(&key.0)?;
+        let bytes = estimated_row_bytes(&self.states[start..]);
+        self.account.grow(bytes as isize).map(|()| group)
     }
 
     /// Adds the current row to each aggregate of a group.
     fn add(&mut self, group: usize, run: &mut ExecutionContext<'_>) -> Result<()> {
-        for (position, (call, state)) in self
-            .rule
-            .calls
-            .iter()
-            .zip(&mut self.states[group])
-            .enumerate()
-        {
+        for (call, index) in self.rule.calls.iter().zip(group * self.rule.calls.len()..) {
+            let state = &mut self.states[index];
             if !run.all_hold(&call.filter, &self.row) {
                 continue;
             }
 
             let input = call.aggregate.input(&self.row, run.context);
             if call.aggregate.is_distinct
-                && !insert_distinct(&mut self.seen, group, position, &input, &mut self.account)?
+                && !insert_distinct(&mut self.seen, index, &input, &mut self.account)?
             {
                 continue;
             }
@@ -152,18 +149,19 @@ impl HashAggregate {
     /// Adds a worker's groups to those of the records before them.
     fn merge(&mut self, more: PartialGroups, run: &mut ExecutionContext<'_>) -> Result<()> {
         let mut groups = Vec::with_capacity(more.keys.len());
-        for key in more.keys {
-            self.key = key;
+        for number in 0..more.keys.len() {
+            more.keys.get(number).clone_into(&mut self.key.0);
             groups.push(self.group(0)?);
         }
 
+        let width = self.rule.calls.len();
         for (position, (Call { aggregate, .. }, partial)) in
             self.rule.calls.iter().zip(more.partials).enumerate()
         {
             match partial {
                 Partial::States(states) => {
                     for (group, other) in groups.iter().zip(states) {
-                        let state = &mut self.states[*group][position];
+                        let state = &mut self.states[group * width + position];
                         let weight_before = state.weight() as isize;
                         aggregate.merge(state, other);
                         self.account.grow(state.weight() as isize - weight_before)?;
@@ -172,19 +170,13 @@ impl HashAggregate {
                 Partial::Inputs(inputs) => {
                     for (key, input) in more.rows.iter().zip(&inputs) {
                         let Some(input) = input else { continue };
-                        let group = groups[*key];
+                        let index = groups[*key] * width + position;
                         if !aggregate.is_distinct
-                            || insert_distinct(
-                                &mut self.seen,
-                                group,
-                                position,
-                                input,
-                                &mut self.account,
-                            )?
+                            || insert_distinct(&mut self.seen, index, input, &mut self.account)?
                         {
                             add(
                                 aggregate,
-                                &mut self.states[group][position],
+                                &mut self.states[index],
                                 input,
                                 &mut self.account,
                                 run,
@@ -203,14 +195,20 @@ impl HashAggregate {
         row: &mut Vec<Value>,
         run: &mut ExecutionContext<'_>,
     ) -> Result<bool> {
-        let Some((Key(key), states)) = self.states.get_index_mut(self.released) else {
+        if self.released == self.keys.len() {
             return Ok(false);
-        };
-        let (key, set) = key.split_at(self.rule.keys.len());
+        }
+        let (key, set) = self.keys.get(self.released).split_at(self.rule.keys.len());
+        let states = &mut self.states[self.released * self.rule.calls.len()..];
         self.released += 1;
         key.clone_into(row);
 
-        for (call, mut state) in self.rule.calls.iter().zip(std::mem::take(states)) {
+        for (call, mut state) in self
+            .rule
+            .calls
+            .iter()
+            .zip(states.iter_mut().map(std::mem::take))
+        {
             if !call.order.is_empty()
                 && let Value::Array(inputs) =
                     std::mem::replace(&mut state, call.aggregate.initial())
@@ -307,15 +305,15 @@ impl Operator for HashAggregate {
 }
 
 /// Records an input value of a `DISTINCT` aggregate in `seen`. Returns true if it is the value's
-/// first occurrence for this group and aggregate.
+/// first occurrence for the state at `index`.
 fn insert_distinct(
-    seen: &mut IndexSet<(usize, usize, Key)>,
-    group: usize,
-    call: usize,
+    seen: &mut KeySet,
+    index: usize,
     input: &Value,
     account: &mut MemoryReservation,
 ) -> Result<bool> {
-    if !seen.insert((group, call, Key(vec![input.clone()]))) {
+    let (_, is_new) = seen.insert(&[Value::Int64(index as i64), input.clone()]);
+    if !is_new {
         return Ok(false);
     }
     account.hold(std::slice::from_ref(input)).map(|()| true)

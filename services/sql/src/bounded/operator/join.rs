@@ -5,11 +5,11 @@
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-use indexmap::IndexMap;
-
+use super::ranges::{Bounds, RangeIndex};
 use super::{ExecutionContext, NextResult, Operator, StopReason, Tree};
 use crate::bounded::explain::{Step, join_texts};
 use crate::bounded::key::Key;
+use crate::bounded::key_set::KeySet;
 use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::{MemoryReservation, estimated_row_bytes};
 use crate::expression::Expression;
@@ -24,10 +24,12 @@ pub(in crate::bounded) type SharedTable = Arc<OnceLock<Table>>;
 pub(in crate::bounded) struct Table {
     width: usize,
     values: Vec<Value>,
+    keys: KeySet,
     /// The first and the last row of each key.
-    ends: IndexMap<Key, (usize, usize)>,
+    ends: Vec<(usize, usize)>,
     /// For each row, the next with its key.
     links: Vec<Option<usize>>,
+    ranges: RangeIndex,
     account: MemoryReservation,
 }
 
@@ -36,6 +38,8 @@ pub(in crate::bounded) struct Table {
 pub(in crate::bounded) struct Stage {
     pub input: Tree,
     pub keys: Vec<Expression>,
+    /// The range of a row, if the join looks rows up by one.
+    pub range: Option<Bounds>,
     /// The columns that the table keeps.
     pub kept: Vec<usize>,
     table: Table,
@@ -59,6 +63,7 @@ impl Stage {
             },
             input,
             keys,
+            range: None,
             kept,
             result: Arc::default(),
         }
@@ -85,8 +90,10 @@ impl Stage {
     ) -> Result<(), StopReason> {
         let Table {
             values,
+            keys,
             ends,
             links,
+            ranges,
             account,
             ..
         } = &mut self.table;
@@ -97,11 +104,18 @@ impl Stage {
             key.set(&self.keys, &row, run.context);
             let position = links.len();
             let start = values.len();
-            if let Some((_, last)) = ends.get_mut(&key) {
-                links[std::mem::replace(last, position)] = Some(position);
-            } else if !key.has_null() {
-                account.hold(&key.0)?;
-                ends.insert(key.clone(), (position, position));
+            if !key.has_null() {
+                let (number, is_new) = keys.insert(&key.0);
+                if is_new {
+                    account.hold(&key.0)?;
+                    ends.push((position, position));
+                } else {
+                    links[std::mem::replace(&mut ends[number].1, position)] = Some(position);
+                }
+                if let Some(bounds) = self.range.as_ref().and_then(|it| it.of(&row, run.context)) {
+                    account.hold(&bounds)?;
+                    ranges.push(number, bounds, position);
+                }
             }
 
             links.push(None);
@@ -114,6 +128,7 @@ impl Stage {
                 (estimated_row_bytes(&values[start..]) + size_of::<Option<usize>>()) as isize,
             )?;
         }
+        ranges.finish();
         _ = self.result.set(std::mem::take(&mut self.table));
         Ok(())
     }
@@ -205,6 +220,8 @@ pub(in crate::bounded) struct Join {
     /// The next candidate for the current row: in a table, or among `elements`.
     position: Option<usize>,
     elements: Vec<Value>,
+    /// The further candidates that a range has given, the next one last.
+    in_range: Vec<usize>,
     /// Whether the current row has no match yet, and must be emitted even if it finds none.
     must_emit_unmatched: bool,
     /// Whether each build row has been matched. Tracked only if unmatched ones are emitted.
@@ -233,6 +250,8 @@ pub(in crate::bounded) enum BuildSide {
     Held {
         table: SharedTable,
         keys: Vec<Expression>,
+        /// The range that those of the held rows have to overlap.
+        range: Option<Box<Bounds>>,
         columns: Vec<usize>,
     },
     /// An array per row, from a table function or a lateral subquery. An extra column, if there is
@@ -251,6 +270,7 @@ impl Join {
             key,
             position,
             elements,
+            in_range: Vec::new(),
             must_emit_unmatched,
             matched,
             released,
@@ -263,12 +283,19 @@ impl Join {
     fn start_probe(&mut self, row: &[Value], run: &mut ExecutionContext<'_>) {
         self.must_emit_unmatched = self.rule.keeps_probing;
         self.position = match &self.rule.side {
-            BuildSide::Held { table, keys, .. } => {
+            BuildSide::Held {
+                table, keys, range, ..
+            } => {
                 self.key.set(keys, row, run.context);
-                built_table(table)
-                    .ends
-                    .get(&self.key)
-                    .map(|(first, _)| *first)
+                let table = built_table(table);
+                table.keys.find(&self.key.0).and_then(|number| match range {
+                    None => Some(table.ends[number].0),
+                    Some(range) => {
+                        let bounds = range.of(row, run.context)?;
+                        table.ranges.find(number, &bounds, &mut self.in_range);
+                        self.in_range.pop()
+                    }
+                })
             }
             BuildSide::Elements { array, .. } => {
                 self.elements = if let Value::Array(elements) = array.evaluate(row, run.context) {
@@ -286,13 +313,21 @@ impl Join {
     /// the next possible match, if any.
     fn write_candidate(&mut self, position: usize, row: &mut [Value]) -> Option<usize> {
         match &self.rule.side {
-            BuildSide::Held { table, columns, .. } => {
+            BuildSide::Held {
+                table,
+                range,
+                columns,
+                ..
+            } => {
                 let table = built_table(table);
                 columns
                     .iter()
                     .zip(table.row(position))
                     .for_each(|(column, value)| row[*column].clone_from(value));
-                table.links[position]
+                match range {
+                    Some(_) => self.in_range.pop(),
+                    None => table.links[position],
+                }
             }
             BuildSide::Elements { are_rows, .. } => {
                 let values = match std::mem::take(&mut self.elements[position]) {
@@ -346,6 +381,12 @@ impl Operator for Join {
             "Join"
         };
         let (mut text, table) = match side {
+            BuildSide::Held {
+                table,
+                keys,
+                range: Some(_),
+                ..
+            } if keys.is_empty() => (format!("{kind} by a range"), Some(table)),
             BuildSide::Held { table, keys, .. } if keys.is_empty() => {
                 (format!("{kind} with every held row"), Some(table))
             }

@@ -1,13 +1,11 @@
 //! `OVER`: all rows are held, and sorted once for each function.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use indexmap::IndexSet;
-
-use super::{ExecutionContext, NextResult, Operator, Tree, groups};
+use super::frame::MovingAggregate;
+use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::Step;
-use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::key::{SortKey, compare};
 use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::{Memory, MemoryReservation};
 use crate::expression::Context;
@@ -86,9 +84,11 @@ struct Partition<'a> {
     rows: &'a [Vec<Value>],
     /// The start of each group of peers, and the end of the last.
     starts: Vec<usize>,
-    /// The last frame that was aggregated, with its state and its result.
-    covered: Option<(Range<usize>, Value, Value)>,
-    seen: IndexSet<Key>,
+    /// The peer group of the current row.
+    group: usize,
+    /// The frame of the row before. Frames mostly move by a few rows, so a search begins there.
+    edges: [usize; 2],
+    moving: Option<MovingAggregate<'a>>,
     account: MemoryReservation,
 }
 
@@ -154,8 +154,9 @@ impl Call {
                 call: self,
                 rows,
                 starts,
-                covered: None,
-                seen: IndexSet::new(),
+                group: 0,
+                edges: [0; 2],
+                moving: None,
                 account: account.clone(),
             };
             let results = (0..rows.len()).map(|at| {
@@ -197,11 +198,12 @@ impl WindowFunction {
 }
 
 impl Partition<'_> {
-    /// Computes the window function for the row at index `at`.
+    /// Computes the window function for the row at index `at`. Rows are taken in their order.
     fn value(&mut self, at: usize, run: &mut ExecutionContext<'_>) -> Result<Value> {
         let call = self.call;
         let rows = self.rows;
-        let group = self.starts.partition_point(|start| *start <= at) - 1;
+        self.group += usize::from(self.starts[self.group + 1] == at);
+        let group = self.group;
         let argument = |index: usize| call.arguments.get(index).map(|column| &rows[at][*column]);
         let of_row = |at: usize| rows[at][call.arguments[0]].clone();
         let count = |index| match argument(index).map_or(Some(1), Value::as_i64) {
@@ -211,7 +213,8 @@ impl Partition<'_> {
             count => Ok(count.map(|count| usize::try_from(count).unwrap_or(usize::MAX))),
         };
         let ordinal = |before: usize| Value::Int64(before as i64 + 1);
-        let mut frame = self.frame_edge(at, group, 0)..self.frame_edge(at, group, 1);
+        self.edges = [0, 1].map(|side| self.frame_edge(at, group, side));
+        let mut frame = self.edges[0]..self.edges[1];
         Ok(match &call.function {
             Function::RowNumber => ordinal(at),
             Function::Rank => ordinal(self.starts[group]),
@@ -245,7 +248,11 @@ impl Partition<'_> {
                 .into(),
             Function::Nth => count(1)?.and_then(|n| frame.nth(n - 1)).map(of_row).into(),
             Function::Last => frame.next_back().map(of_row).into(),
-            Function::Aggregate(aggregate) => self.aggregate(aggregate, frame, run)?,
+            Function::Aggregate(aggregate) => {
+                let new =
+                    || MovingAggregate::new(aggregate, rows, &call.arguments, self.account.clone());
+                self.moving.get_or_insert_with(new).over(frame, run)?
+            }
         })
     }
 
@@ -261,48 +268,16 @@ impl Partition<'_> {
             FrameEdge::Groups(by) => self.starts[moved(group, by, self.starts.len() - 1)],
             FrameEdge::Value(column) => {
                 let key = self.call.order[0];
-                self.rows.partition_point(|row| {
+                let is_before = |row: &Vec<Value>| {
                     (key.compare(&row[key.column], &self.rows[at][column]) as i8) < side as i8
-                })
+                };
+                let (before, after) = self.rows.split_at(self.edges[side]);
+                if before.last().is_none_or(is_before) {
+                    before.len() + after.iter().take_while(|row| is_before(row)).count()
+                } else {
+                    before.partition_point(is_before)
+                }
             }
         }
-    }
-
-    /// Computes an aggregate over the rows of a window frame. If the previous frame has only grown
-    /// at its end, just the new rows are added. Any other change starts from scratch.
-    fn aggregate(
-        &mut self,
-        aggregate: &Aggregate,
-        frame: Range<usize>,
-        run: &mut ExecutionContext<'_>,
-    ) -> Result<Value> {
-        let (from, mut state) = match self.covered.take_if(|(covered, ..)| *covered != frame) {
-            _ if let Some((.., result)) = &self.covered => return Ok(result.clone()),
-            Some((covered, state, _))
-                if covered.start == frame.start && covered.end < frame.end =>
-            {
-                (covered.end.max(frame.start), state)
-            }
-            _ => {
-                self.seen.clear();
-                self.account.set(0);
-                (frame.start, aggregate.initial())
-            }
-        };
-
-        for row in self.rows.get(from..frame.end).unwrap_or_default() {
-            run.count_pair()?;
-            let input = &row[self.call.arguments[0]];
-            let passes = self
-                .call
-                .arguments
-                .get(1)
-                .is_none_or(|filter| row[*filter].as_bool() == Some(true));
-            if passes && (!aggregate.is_distinct || self.seen.insert(Key(vec![input.clone()]))) {
-                groups::add(aggregate, &mut state, input, &mut self.account, run)?;
-            }
-        }
-        let result = aggregate.result(&state);
-        Ok(self.covered.insert((frame, state, result)).2.clone())
     }
 }

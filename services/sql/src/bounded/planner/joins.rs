@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::demands::Demand;
 use super::from::{Relation, Relations, Source};
+use super::ranges::overlapping_bounds;
 use super::{Pipeline, Planner, columns_of, conditions, filtered};
 use crate::bounded::Scan;
 use crate::bounded::operator::join::{BuildSide, Join, Rule, Widen};
@@ -135,9 +136,12 @@ impl Planner<'_> {
                     } else {
                         "the right side of a join"
                     };
+                    let on = step.on.iter().filter(|it| !it.is_late).map(|it| &it.expr);
+                    let (held, probing) = overlapping_bounds(on, from, step.relation).unzip();
                     BuildSide::Held {
-                        table: self.add_stage(rows, step.held_keys, kept, holder),
+                        table: self.add_stage(rows, step.held_keys, held, kept, holder),
                         keys: step.probing_keys,
+                        range: probing.map(Box::new),
                         columns,
                     }
                 }
@@ -349,29 +353,8 @@ fn choose_next(steps: &mut [Step], all: &[Relation], pool: &[Condition], placed:
 /// Splits `exprs` at each `AND` and compiles the parts, noting which relations of `from` each part
 /// reads. `clause`, such as `WHERE`, is for error messages.
 fn split_conditions(from: &Relations, exprs: &[Expr], clause: &str) -> Result<Vec<Condition>> {
-    let relations = |expr: &Expr, compiled: &Expression| {
-        let bit = |column: &usize| {
-            1 << from
-                .relations
-                .partition_point(|relation| relation.columns.end <= *column)
-        };
-        compiled.columns().iter().map(bit).fold(
-            if expr.walk().any(Expr::is_outer) {
-                OUTER
-            } else {
-                0
-            },
-            |all, bit: u64| all | bit,
-        )
-    };
     let condition = |expr: &Expr| {
         let compiled = from.space.scope.compile_condition(expr, clause)?;
-        let side = |side| {
-            from.space
-                .scope
-                .compile(side)
-                .map_or(0, |compiled| relations(side, &compiled))
-        };
         let sides = matches!(
             expr.kind,
             ExprKind::Compare {
@@ -379,11 +362,11 @@ fn split_conditions(from: &Relations, exprs: &[Expr], clause: &str) -> Result<Ve
                 ..
             }
         )
-        .then(|| [0, 1].map(|at| side(expr.operands()[at])));
+        .then(|| [0, 1].map(|at| relations_of_operand(from, expr.operands()[at])));
 
         let is_late = expr.is_random() || expr.walk().any(Expr::is_correlated_subquery);
         Ok(Condition {
-            relations: relations(expr, &compiled),
+            relations: relations_of(from, expr, &compiled),
             expr: expr.clone(),
             compiled,
             sides,
@@ -399,6 +382,30 @@ fn split_conditions(from: &Relations, exprs: &[Expr], clause: &str) -> Result<Ve
         .flat_map(|expr| shared_conjuncts(expr).into_iter().chain([expr]))
         .map(condition)
         .collect()
+}
+
+/// Returns the bit set of the relations that `expr` reads.
+fn relations_of(from: &Relations, expr: &Expr, compiled: &Expression) -> u64 {
+    let bit = |column: &usize| {
+        let is_before = |relation: &Relation| relation.columns.end <= *column;
+        1 << from.relations.partition_point(is_before)
+    };
+    let outer = if expr.walk().any(Expr::is_outer) {
+        OUTER
+    } else {
+        0
+    };
+    compiled
+        .columns()
+        .iter()
+        .map(bit)
+        .fold(outer, |all, bit: u64| all | bit)
+}
+
+/// Returns the relations that one side of a comparison reads, or none if it has no type of its own.
+pub(super) fn relations_of_operand(from: &Relations, operand: &Expr) -> u64 {
+    let compiled = from.space.scope.compile(operand);
+    compiled.map_or(0, |compiled| relations_of(from, operand, &compiled))
 }
 
 /// Returns the conjuncts common to all branches of an OR, which may serve as join keys.
@@ -472,7 +479,7 @@ impl Step {
 
 /// Returns the type in which both sides of a join key are compared, if there is one. A date or
 /// timestamp is promoted to `timestamptz` if either side is a string of times with a time zone.
-fn key_type(sides: [Expression; 2]) -> Option<Type> {
+pub(super) fn key_type(sides: [Expression; 2]) -> Option<Type> {
     let has_instants = sides
         .iter()
         .filter_map(Expression::times)

@@ -1,5 +1,4 @@
-//! The aggregates of standard SQL that only bounded queries and views have. Their states are never
-//! merged.
+//! The aggregates of standard SQL that only bounded queries and views have.
 
 use std::cmp::Ordering::{self, Greater, Less};
 
@@ -9,7 +8,7 @@ use super::{AGGREGATE, Aggregator, Binding, form, items, items_mut};
 use crate::expression::{Context, EvaluationError, out_of_range, quotient};
 use crate::functions::{Category, Function};
 use crate::values::{self, Interval, SessionZone, postgres, standard_order};
-use crate::{Error, Result, Type, Value};
+use crate::{Error, Label, Result, Type, Value};
 
 const ONCE: Category = Category("AGGREGATE, BOUNDED");
 
@@ -60,14 +59,14 @@ pub(in crate::functions) const BOUNDED: &[Function] = &[
 #[rustfmt::skip]
 pub(in crate::functions) const POSTGRES: &[Function] = &[
     AGGREGATE.function("AVG", "The mean, which is exact for exact numbers.", &[
-        form("x # -> NUMERIC", |_| Ok(Box::new(ExactSum { is_mean: true }))).each(&["INTEGER", "BIGINT", "DECIMAL"]),
+        form("x # -> NUMERIC", |binding| ExactSum::bind(binding, true)).each(&["INTEGER", "BIGINT", "DECIMAL"]),
         form("x DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Mean)),
-        form("length INTERVAL -> INTERVAL", |_| Ok(Box::new(ExactSum { is_mean: true }))),
+        form("length INTERVAL -> INTERVAL", |binding| ExactSum::bind(binding, true)),
     ]),
     AGGREGATE.function("SUM", "The sum, which does not overflow.", &[
         form("x # -> #", Sum::bind).each(&["INTEGER", "DOUBLE"]),
-        form("x # -> NUMERIC", |_| Ok(Box::new(ExactSum { is_mean: false }))).each(&["BIGINT", "DECIMAL"]),
-        form("length INTERVAL -> INTERVAL", |_| Ok(Box::new(ExactSum { is_mean: false }))),
+        form("x # -> NUMERIC", |binding| ExactSum::bind(binding, false)).each(&["BIGINT", "DECIMAL"]),
+        form("length INTERVAL -> INTERVAL", |binding| ExactSum::bind(binding, false)),
     ]),
 ];
 
@@ -216,6 +215,19 @@ impl Aggregator for BufferedAggregate {
 #[derive(Debug)]
 struct ArgMinMax(Ordering);
 
+impl ArgMinMax {
+    /// Tells whether the value and key in `pair` replace those in `state`.
+    fn is_better(&self, pair: &Value, state: &Value) -> bool {
+        let [value, key] = items(pair) else {
+            return false;
+        };
+        let best = items(state).get(1);
+        !value.is_null()
+            && !key.is_null()
+            && best.is_none_or(|best| standard_order(key, best) == self.0)
+    }
+}
+
 impl Aggregator for ArgMinMax {
     fn add(
         &self,
@@ -223,18 +235,22 @@ impl Aggregator for ArgMinMax {
         input: &Value,
         context: &mut Context,
     ) -> Result<(), EvaluationError> {
-        if let [value, key] = items(input)
-            && !value.is_null()
-            && !key.is_null()
-            && items(state)
-                .get(1)
-                .is_none_or(|best| standard_order(key, best) == self.0)
-        {
+        if self.is_better(input, state) {
             context.retained_bytes +=
                 values::weight(input) as isize - values::weight(state) as isize;
             state.clone_from(input);
         }
         Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        if self.is_better(&other, state) {
+            *state = other;
+        }
+    }
+
+    fn slides(&self) -> bool {
+        true
     }
 
     fn result(&self, state: &Value) -> Value {
@@ -247,9 +263,18 @@ impl Aggregator for ArgMinMax {
 #[derive(Debug)]
 struct ExactSum {
     is_mean: bool,
+    /// Only a sum of intervals can overflow, which a merge could not report.
+    is_of_intervals: bool,
 }
 
 impl ExactSum {
+    fn bind(binding: &Binding<'_>, is_mean: bool) -> Result<Box<dyn Aggregator>> {
+        Ok(Box::new(Self {
+            is_mean,
+            is_of_intervals: binding.ty.is(Label::Interval),
+        }))
+    }
+
     /// Adds `input` to the sum if `sign` is 1, and subtracts it if `sign` is −1.
     fn apply(state: &mut Value, input: &Value, sign: i64) -> Result<(), EvaluationError> {
         if let [sum, Value::Int64(count)] = &mut items_mut(state)[..]
@@ -289,6 +314,19 @@ impl Aggregator for ExactSum {
         _: &mut Context,
     ) -> Result<(), EvaluationError> {
         Self::apply(state, input, 1)
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        if let [sum, Value::Int64(more @ 1..)] = items(&other)
+            && Self::apply(state, sum, 1).is_ok()
+            && let [_, Value::Int64(count)] = &mut items_mut(state)[..]
+        {
+            *count += more - 1;
+        }
+    }
+
+    fn slides(&self) -> bool {
+        !self.is_of_intervals
     }
 
     fn can_undo(&self) -> bool {

@@ -45,11 +45,15 @@ impl ExactMoments {
             });
         }
 
-        let sums = items_mut(state);
-        sums.resize(sums.len().max(terms.len()), Value::Null);
-        for (sum, term) in sums.iter_mut().zip(terms) {
-            *sum = (values::to_decimal(sum).unwrap_or_default() + term * sign).into();
-        }
+        add_terms(state, terms, sign);
+    }
+}
+
+fn add_terms(state: &mut Value, terms: Vec<BigDecimal>, sign: i64) {
+    let sums = items_mut(state);
+    sums.resize(sums.len().max(terms.len()), Value::Null);
+    for (sum, term) in sums.iter_mut().zip(terms) {
+        *sum = (values::to_decimal(sum).unwrap_or_default() + term * sign).into();
     }
 }
 
@@ -62,6 +66,15 @@ impl Aggregator for ExactMoments {
     ) -> Result<(), EvaluationError> {
         self.apply(state, input, 1);
         Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        let term = |sum| values::to_decimal(sum).unwrap_or_default();
+        add_terms(state, items(&other).iter().map(term).collect(), 1);
+    }
+
+    fn slides(&self) -> bool {
+        true
     }
 
     fn can_undo(&self) -> bool {

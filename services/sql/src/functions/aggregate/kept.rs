@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use ottla_formats::java;
 
-use super::{Aggregator, Binding, items, items_mut};
+use super::{Aggregator, Binding, Positions, items, items_mut};
 use crate::expression::{Context, EvaluationError};
 use crate::values::{order, standard_order, weight};
 use crate::{Error, Result, Type, Value};
@@ -104,8 +104,8 @@ impl Collect {
 
     /// Tells whether `COLLECT_LIST` or `COLLECT_SET` should add `input` to `kept`, the values so
     /// far. Returns false at the size limit, or for a duplicate in a set.
-    fn should_add(&self, kept: &[Value], input: &Value) -> bool {
-        kept.len() < self.limit && !(self.is_set && kept.contains(input))
+    fn should_add(&self, kept: &[Value], input: &Value, positions: &mut Positions) -> bool {
+        kept.len() < self.limit && !(self.is_set && positions.find(kept, |it| it, input).is_some())
     }
 }
 
@@ -116,16 +116,24 @@ impl Aggregator for Collect {
         input: &Value,
         context: &mut Context,
     ) -> Result<(), EvaluationError> {
-        if self.should_add(items(state), input) {
+        if self.should_add(items(state), input, &mut Positions::default()) {
             track_retained_bytes(context, input, None);
             items_mut(state).push(input.clone());
         }
         Ok(())
     }
 
+    fn update_found(&self, state: &mut Value, input: &Value, _: i64, at: &mut Positions) -> bool {
+        if self.is_set && self.should_add(items(state), input, at) {
+            items_mut(state).push(input.clone());
+        }
+        self.is_set
+    }
+
     fn merge(&self, state: &mut Value, mut other: Value) {
+        let mut positions = Positions::default();
         for value in items_mut(&mut other).drain(..) {
-            if self.should_add(items(state), &value) {
+            if self.should_add(items(state), &value, &mut positions) {
                 items_mut(state).push(value);
             }
         }
@@ -291,8 +299,7 @@ impl Aggregator for TopK {
 #[derive(Debug)]
 pub(super) struct ValueCounts {
     is_histogram: bool,
-    /// Whether the state is sorted by value. A stored one is in any order, and is read whole
-    /// anyway.
+    /// Whether the state is sorted by value. A stored one is in any order.
     is_sorted: bool,
 }
 
@@ -316,13 +323,13 @@ impl ValueCounts {
 
     /// Adds `more`, which may be negative, to the number of occurrences of `input` in the
     /// aggregate's `state`. Returns true if `input` was stored as a new value.
-    fn add_count(&self, state: &mut Value, input: &Value, more: i64) -> bool {
+    fn add_count(&self, state: &mut Value, input: &Value, more: i64, at: &mut Positions) -> bool {
         let kept = items_mut(state);
         let position = if self.is_sorted {
             kept.binary_search_by(|entry| order(field_or_self(entry, 0), input))
         } else {
-            let mut values = kept.iter().map(|entry| field_or_self(entry, 0));
-            values.position(|value| value == input).ok_or(kept.len())
+            at.find(kept, |entry| field_or_self(entry, 0), input)
+                .ok_or(kept.len())
         };
         let before = position.map_or(0, |position| {
             field_or_self(&kept[position], 1).as_i64().unwrap_or(0)
@@ -332,7 +339,10 @@ impl ValueCounts {
         let entry = Value::Struct(vec![input.clone(), count.into()]);
         match position {
             Ok(position) if count > 0 => kept[position] = entry,
-            Ok(position) => _ = kept.remove(position),
+            Ok(position) => {
+                kept.remove(position);
+                at.reset();
+            }
             Err(position) if count > 0 => kept.insert(position, entry),
             Err(_) => {}
         }
@@ -347,18 +357,31 @@ impl Aggregator for ValueCounts {
         input: &Value,
         context: &mut Context,
     ) -> Result<(), EvaluationError> {
-        if self.add_count(state, input, 1) {
+        if self.add_count(state, input, 1, &mut Positions::default()) {
             track_retained_bytes(context, input, None);
         }
         Ok(())
     }
 
+    fn update_found(
+        &self,
+        state: &mut Value,
+        input: &Value,
+        more: i64,
+        at: &mut Positions,
+    ) -> bool {
+        self.add_count(state, input, more, at);
+        true
+    }
+
     fn merge(&self, state: &mut Value, other: Value) {
+        let mut positions = Positions::default();
         for entry in items(&other) {
             self.add_count(
                 state,
                 field_or_self(entry, 0),
                 field_or_self(entry, 1).as_i64().unwrap_or(0),
+                &mut positions,
             );
         }
     }
@@ -368,7 +391,7 @@ impl Aggregator for ValueCounts {
     }
 
     fn undo(&self, state: &mut Value, input: &Value) -> Result<(), EvaluationError> {
-        self.add_count(state, input, -1);
+        self.add_count(state, input, -1, &mut Positions::default());
         Ok(())
     }
 

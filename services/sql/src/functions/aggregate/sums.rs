@@ -97,7 +97,8 @@ impl Sum {
         }
 
         // A decimal may be the overflow of a merge, which has to fail even if nothing is added.
-        if input.is_null() && !matches!(state, Value::Decimal(_)) {
+        let sum = items(state).first().unwrap_or(state);
+        if input.is_null() && !matches!(sum, Value::Decimal(_)) {
             return Ok(());
         }
 
@@ -105,7 +106,7 @@ impl Sum {
             && let [sum, Value::Int64(count)] = &mut parts[..]
         {
             self.add_or_subtract(sum, input, is_added)?;
-            *count += if is_added { 1 } else { -1 };
+            *count += i64::from(!input.is_null()) * if is_added { 1 } else { -1 };
             if *count == 0 {
                 *sum = Value::Null;
             }
@@ -170,12 +171,21 @@ impl Aggregator for Sum {
     /// Adds two sums. A sum that overflows its type is kept as a decimal, so that adding the row
     /// that has joined the two sessions fails.
     fn merge(&self, state: &mut Value, other: Value) {
-        if self.add_or_subtract(state, &other, true).is_err() {
+        if let (Value::Struct(parts), [other, Value::Int64(more)]) = (&mut *state, items(&other))
+            && let [sum, Value::Int64(count)] = &mut parts[..]
+        {
+            *count += more;
+            self.merge(sum, other.clone());
+        } else if self.add_or_subtract(state, &other, true).is_err() {
             *state = values::to_decimal(state)
                 .zip(values::to_decimal(&other))
                 .map(|(a, b)| a + b)
                 .into();
         }
+    }
+
+    fn slides(&self) -> bool {
+        true
     }
 
     fn can_undo(&self) -> bool {
@@ -326,6 +336,10 @@ impl Aggregator for Moments {
             other[2] += count * other[0] * distance * distance / (count + other[0]);
         }
         self.add_terms(state, other, 1.0);
+    }
+
+    fn slides(&self) -> bool {
+        true
     }
 
     fn can_undo(&self) -> bool {
