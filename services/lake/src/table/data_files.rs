@@ -1,16 +1,20 @@
-//! The Parquet files of the next commit: one is open for each partition that rows go to.
+//! The Parquet files of the next commit: one for each partition that rows go to.
+//!
+//! A file that encodes its rows as they come holds buffers and a compressor for each column. So
+//! only the first few do that. The others gather their rows, and encode a whole row group at once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow_array::{RecordBatch, UInt32Array};
-
+use arrow_select::concat::concat_batches;
 use iceberg::spec::{DataFile, Datum, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct};
 
 use iceberg::writer::CurrentFileStatus as _;
 use iceberg::writer::file_writer::{
     FileWriter as _, FileWriterBuilder as _, ParquetWriter, ParquetWriterBuilder,
 };
+use indexmap::IndexMap;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
@@ -28,8 +32,15 @@ const DICTIONARY_BYTES: usize = 256 << 10;
 const LOOKUP_PAGE_BYTES: usize = 16 << 10;
 /// A column with smaller values on average keeps large pages, which compress better.
 const WIDE_VALUE_BYTES: usize = 256;
-/// The most open files. Beyond it, the least recently written one is closed.
-const OPEN_FILES_MAX: usize = 8;
+/// The most files that encode their rows as they come.
+const STREAMED_FILES_MAX: usize = 8;
+/// The most rows that the other files gather: each of them, and all together.
+const GATHERED_FILE_BYTES_MAX: usize = 16 << 20;
+const GATHERED_BYTES_MAX: usize = 64 << 20;
+/// The most that those files have encoded and not closed, since it waits in memory for its upload.
+const ENCODED_BYTES_MAX: usize = 64 << 20;
+/// The memory of a row group's description in a file's footer, for each column.
+const CHUNK_BYTES: usize = 512;
 /// Files times columns, whose statistics wait in memory: with so many the writer commits early.
 const STATISTICS_MAX: usize = 20_000;
 /// A longer least or greatest value is left out of the manifest.
@@ -40,10 +51,21 @@ const BOUND_BYTES_MAX: usize = 64;
 pub(crate) struct DataFiles {
     /// The schema of the open files.
     schema: Option<SchemaRef>,
-    /// The open files with their partitions. The most recently written is last.
-    open: Vec<(Struct, ParquetWriter)>,
+    open: IndexMap<Struct, OpenFile>,
     closed: Vec<DataFile>,
     statistics: usize,
+}
+
+struct OpenFile {
+    url: String,
+    /// The number of its rows, including the gathered ones.
+    rows: usize,
+    is_streamed: bool,
+    gathered: Vec<RecordBatch>,
+    gathered_bytes: usize,
+    /// The memory that it holds for encoded rows, unless it is streamed.
+    encoded_bytes: usize,
+    writer: Option<ParquetWriter>,
 }
 
 /// A record of which rows of a batch went into one data file, and at which row position they start
@@ -81,24 +103,18 @@ impl DataFiles {
             self.schema = Some(Arc::clone(&schema));
         }
 
-        let mut partitions = table.split(&batch)?;
+        let partitions = table.split(&batch)?;
         let mut written = Vec::new();
-        // Open files come first, before they are closed for others.
-        partitions.sort_by_cached_key(|(partition, _)| {
-            self.open.iter().all(|(open, _)| open != partition)
-        });
-
         for (partition, rows) in partitions.into_iter().filter(|(_, rows)| !rows.is_empty()) {
             let part = if rows.len() == batch.num_rows() {
                 batch.clone()
             } else {
                 arrow_select::take::take_record_batch(&batch, &UInt32Array::from(rows.clone()))?
             };
-            let (url, start) = self
-                .write_partition(table, &schema, partition, &part)
-                .await?;
+            let (url, start) = self.write_partition(table, partition, part).await?;
             written.push(WrittenRows { url, start, rows });
         }
+        self.limit_memory(table).await?;
         Ok(written)
     }
 
@@ -109,13 +125,9 @@ impl DataFiles {
         table: &Table,
         url: &str,
     ) -> Result<Option<u64>> {
-        let index = self
-            .open
-            .iter()
-            .position(|(_, file)| file.current_file_path() == url);
+        let index = self.open.values().position(|file| file.url == url);
         if let Some(index) = index {
-            let (partition, file) = self.open.remove(index);
-            self.close(table, partition, file).await?;
+            self.close(table, index).await?;
         }
 
         Ok(self
@@ -130,41 +142,90 @@ impl DataFiles {
     async fn write_partition(
         &mut self,
         table: &Table,
-        schema: &SchemaRef,
         partition: Struct,
-        rows: &RecordBatch,
+        rows: RecordBatch,
     ) -> Result<(String, usize)> {
-        let index = self.open.iter().position(|(open, _)| *open == partition);
-        let mut file = match index {
-            Some(index) => self.open.remove(index).1,
-            None => {
-                if self.open.len() == OPEN_FILES_MAX {
-                    let (partition, oldest) = self.open.remove(0);
-                    self.close(table, partition, oldest).await?;
-                }
+        let index = self.open.get_index_of(&partition).unwrap_or_else(|| {
+            let streamed = self.open.values().filter(|file| file.is_streamed);
+            let is_streamed = streamed.count() < STREAMED_FILES_MAX;
+            self.open
+                .insert_full(partition, OpenFile::new(table, is_streamed))
+                .0
+        });
 
-                let output = table
-                    .home
-                    .warehouse
-                    .output(table.new_url("data", "parquet"));
-                let properties = if table.has_lookups {
-                    lookup_properties(schema, rows)
+        let file = &mut self.open[index];
+        let place = (file.url.clone(), file.rows);
+        file.rows += rows.num_rows();
+        file.gathered_bytes += rows.get_array_memory_size();
+        file.gathered.push(rows);
+        if file.is_streamed || file.gathered_bytes > GATHERED_FILE_BYTES_MAX {
+            self.encode(table, index).await?;
+            let writer = self.open[index].writer.as_ref();
+            if writer.is_some_and(|it| it.current_written_size() as u64 >= FILE_BYTES) {
+                self.close(table, index).await?;
+            }
+        }
+        Ok(place)
+    }
+
+    /// Encodes the most gathered rows, and closes the largest files, until both fit their limits.
+    async fn limit_memory(&mut self, table: &Table) -> Result {
+        while let Some(index) = self.largest_beyond(GATHERED_BYTES_MAX, |it| it.gathered_bytes) {
+            self.encode(table, index).await?;
+        }
+        while let Some(index) = self.largest_beyond(ENCODED_BYTES_MAX, |it| it.encoded_bytes) {
+            self.close(table, index).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the index of the file with the most `bytes`, if all together exceed `bytes_max`.
+    fn largest_beyond(&self, bytes_max: usize, bytes: fn(&OpenFile) -> usize) -> Option<usize> {
+        if self.open.values().map(bytes).sum::<usize>() <= bytes_max {
+            return None;
+        }
+        (0..self.open.len()).max_by_key(|index| bytes(&self.open[*index]))
+    }
+
+    /// Hands the gathered rows of the open file at `index` to its writer.
+    async fn encode(&mut self, table: &Table, index: usize) -> Result {
+        let file = &mut self.open[index];
+        let gathered = std::mem::take(&mut file.gathered);
+        file.gathered_bytes = 0;
+        let (Some(schema), Some(first)) = (&self.schema, gathered.first()) else {
+            return Ok(());
+        };
+        let rows = concat_batches(first.schema_ref(), &gathered)?;
+        drop(gathered);
+
+        let writer = match &mut file.writer {
+            Some(writer) => writer,
+            None => {
+                let mut properties = if table.has_lookups {
+                    lookup_properties(schema, &rows)
                 } else {
                     properties(schema)
                 };
-                ParquetWriterBuilder::new(properties, Arc::clone(schema))
-                    .build(output)
-                    .await?
+                if !file.is_streamed {
+                    // Each write then ends its row group, and frees the columns' buffers.
+                    properties = properties
+                        .into_builder()
+                        .set_max_row_group_bytes(Some(1))
+                        .build();
+                }
+                let builder = ParquetWriterBuilder::new(properties, Arc::clone(schema));
+                let output = table.home.warehouse.output(file.url.clone());
+                file.writer.insert(builder.build(output).await?)
             }
         };
 
-        let place = (file.current_file_path(), file.current_row_num());
-        file.write(rows).await?;
-        if file.current_written_size() as u64 >= FILE_BYTES {
-            return self.close(table, partition, file).await.map(|()| place);
+        let bytes_before = writer.current_written_size();
+        writer.write(&rows).await?;
+        if !file.is_streamed {
+            let footer_bytes = schema.field_id_to_fields().len() * CHUNK_BYTES;
+            file.encoded_bytes += writer.current_written_size() - bytes_before + footer_bytes;
         }
-        self.open.push((partition, file));
-        Ok(place)
+        Ok(())
     }
 
     /// Closes and takes all files, and returns them with the schema that was last written.
@@ -179,15 +240,25 @@ impl DataFiles {
 
     /// Finishes writing all of the table's open data files.
     pub(super) async fn close_all(&mut self, table: &Table) -> Result {
-        for (partition, file) in std::mem::take(&mut self.open) {
-            self.close(table, partition, file).await?;
+        for index in (0..self.open.len()).rev() {
+            self.close(table, index).await?;
         }
         Ok(())
     }
 
-    /// Finishes a Parquet file of one table partition, and adds its Iceberg metadata to the list of
-    /// closed data files.
-    async fn close(&mut self, table: &Table, partition: Struct, file: ParquetWriter) -> Result {
+    /// Finishes the open file at `index`, and adds its Iceberg metadata to the closed files.
+    async fn close(&mut self, table: &Table, index: usize) -> Result {
+        self.encode(table, index).await?;
+        let Some((
+            partition,
+            OpenFile {
+                writer: Some(file), ..
+            },
+        )) = self.open.swap_remove_index(index)
+        else {
+            return Ok(());
+        };
+
         let incomplete = |error| Error::Table(format!("a data file cannot be described: {error}"));
         for mut builder in file.close().await? {
             builder
@@ -201,6 +272,20 @@ impl DataFiles {
             self.closed.push(builder.build().map_err(incomplete)?);
         }
         Ok(())
+    }
+}
+
+impl OpenFile {
+    fn new(table: &Table, is_streamed: bool) -> Self {
+        Self {
+            url: table.new_url("data", "parquet"),
+            rows: 0,
+            is_streamed,
+            gathered: Vec::new(),
+            gathered_bytes: 0,
+            encoded_bytes: 0,
+            writer: None,
+        }
     }
 }
 
