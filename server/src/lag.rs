@@ -87,7 +87,13 @@ struct ConsoleOptions {
 fn print_lag(arguments: &[String]) -> Result<(), String> {
     let options: LagOptions = options::parse(LAG.name, arguments)?;
     let keys = options.cluster.read(None)?.keys;
-    watch(&keys, |report| {
+    // JSON also has the totals of the cluster.
+    let groups = if options.output == "json" {
+        &[][..]
+    } else {
+        &options.groups
+    };
+    watch(&keys, groups, |report| {
         // A closed pipe is not an error.
         let is_read = |text: String| std::io::stdout().write_all(text.as_bytes()).is_ok();
         match options.show(report).map(is_read) {
@@ -97,15 +103,16 @@ fn print_lag(arguments: &[String]) -> Result<(), String> {
     })
 }
 
-/// Passes each report on the cluster's groups to `look`, until that returns an outcome. Fails if
-/// the cluster stays unreachable.
+/// Passes each report on `groups`, or else on all, to `look`, until that returns an outcome. Fails
+/// if the cluster stays unreachable.
 pub(crate) fn watch<T>(
     keys: &Keys,
+    groups: &[String],
     mut look: impl FnMut(Report) -> Option<Result<T, String>>,
 ) -> Result<T, String> {
     let rules = lag::Settings::read(keys)?.rules;
     let mut failing_since = None;
-    lag::watch(connection(keys)?, rules, |_, report, trouble| {
+    lag::watch(connection(keys)?, rules, groups, |_, report, trouble| {
         failing_since = match trouble {
             Some(_) => failing_since.or_else(|| Some(Instant::now())),
             None => None,

@@ -46,6 +46,8 @@ pub struct Monitor {
     offsets_topic: OffsetsTopic,
     groups: Groups,
     probes: Probes,
+    /// The only groups that are watched, unless it is empty.
+    chosen: BTreeSet<String>,
 }
 
 /// The steps of one polling round of the lag monitor, in order. Each ends when its requests are
@@ -104,7 +106,17 @@ impl Monitor {
             offsets_topic: OffsetsTopic::default(),
             groups: Groups::default(),
             probes: Probes::default(),
+            chosen: BTreeSet::new(),
         }
+    }
+
+    /// Watches only these groups, unless there are none. It then reads only their partitions of
+    /// `__consumer_offsets`, and reports each of their partitions however many there are.
+    #[must_use]
+    pub fn only(mut self, groups: &[String]) -> Self {
+        self.chosen.extend(groups.iter().cloned());
+        self.tracker.keeps_all_windows = !groups.is_empty();
+        self
     }
 
     /// Handles an event of a connection. Call [`Monitor::tick`] afterwards.
@@ -183,7 +195,9 @@ impl Monitor {
     /// ended.
     fn advance_step(&mut self, now: Now) -> bool {
         if let Step::Commits { reader, until } = &mut self.step {
-            return self.offsets_topic.read(now, reader, &mut self.tracker)
+            return self
+                .offsets_topic
+                .read(now, reader, &self.chosen, &mut self.tracker)
                 || *until <= now.monotonic;
         }
 

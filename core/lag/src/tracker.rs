@@ -33,6 +33,8 @@ pub struct Tracker {
     topic_ids: BTreeMap<String, Uuid>,
     groups: BTreeMap<String, Group>,
     spare_windows_used: usize,
+    /// Whether [`WINDOWS_MAX`] does not hold, since only a few groups are watched.
+    pub(crate) keeps_all_windows: bool,
 }
 
 /// A group's type, state, member count and partition owners, as its coordinator reports them.
@@ -161,7 +163,10 @@ impl Tracker {
         let rules = self.rules.set;
         let group = self.groups.entry(group.to_owned()).or_default();
         group.note_commit(&partition, at);
-        if !group.try_track_history(now, self.spare_windows_used < WINDOWS_MAX) {
+        if !group.try_track_history(
+            now,
+            self.keeps_all_windows || self.spare_windows_used < WINDOWS_MAX,
+        ) {
             group.bare_offsets.insert(partition, (offset, at));
             return;
         }
@@ -216,7 +221,10 @@ impl Tracker {
             }
         }
 
-        if !group.try_track_history(now, self.spare_windows_used < WINDOWS_MAX) {
+        if !group.try_track_history(
+            now,
+            self.keeps_all_windows || self.spare_windows_used < WINDOWS_MAX,
+        ) {
             group.bare_offsets = offsets
                 .into_iter()
                 .map(|(partition, (offset, _))| (partition, (offset, group.active_at)))

@@ -98,13 +98,13 @@ fn run(Options { cluster, action }: Options) -> Result<()> {
     let cluster = cluster.read()?;
     match action {
         Action::List(output) => {
-            let report = report(&cluster)?;
+            let report = report(&cluster, &[])?;
             output.print(&json!(report.overview().groups), || {
                 lag::groups_table(&report)
             });
             Ok(())
         }
-        Action::Describe { group, output } => describe(report(&cluster)?, &group, &output),
+        Action::Describe { group, output } => describe(&cluster, &group, &output),
         Action::Reset(options) => cluster.with_admin(async |admin| reset(admin, &options).await),
         Action::Delete {
             groups,
@@ -113,18 +113,19 @@ fn run(Options { cluster, action }: Options) -> Result<()> {
     }
 }
 
-fn report(cluster: &Cluster) -> Result<Report> {
+fn report(cluster: &Cluster, groups: &[String]) -> Result<Report> {
     // The monitor would wait a whole request timeout for a broker that does not respond.
     cluster.with_admin(async |admin| admin.describe_cluster().await.map_err(message))?;
-    lag::watch(&cluster.keys, |report| Some(Ok(report)))
+    lag::watch(&cluster.keys, groups, |report| Some(Ok(report)))
 }
 
-fn describe(mut report: Report, id: &str, output: &Output) -> Result<()> {
+fn describe(cluster: &Cluster, id: &str, output: &Output) -> Result<()> {
+    let mut report = report(cluster, &[id.to_owned()])?;
     let Some(group) = report.group(id).cloned() else {
         return Err(missing(
             "group",
             id,
-            &Vec::from_iter(report.groups.into_iter().map(|group| group.group)),
+            &cluster.with_admin(async |admin| group_ids(admin).await)?,
         ));
     };
 

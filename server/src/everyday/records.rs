@@ -1,20 +1,26 @@
 //! Reads a topic's committed records without a group.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+mod merge;
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
 use ottla_kafka::admin::{OffsetSpec, TopicDescription};
 use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, ErrorCode, Offset, TopicPartition};
 use tokio::time::timeout;
 
+use self::merge::Merge;
 use super::{Result, message};
 
 /// A range may end in markers and aborted records, which no poll returns. So the positions are
 /// checked this often.
 const POSITION_POLL: Duration = Duration::from_millis(5);
-/// Beyond this many bytes of waiting records, the order by time across partitions is given up.
-const HELD_BYTES_MAX: usize = 64 << 20;
+/// The bytes that all partitions together fetch ahead, and the bounds of the share of one.
+const FETCHED_BYTES: usize = 16 << 20;
+const SHARE_BYTES: RangeInclusive<usize> = 16 << 10..=1 << 20;
+/// A waiting record keeps its whole fetch in memory.
+const FETCH_BYTES: usize = 4 << 20;
 /// The factor by which a search for the last records widens when it has found too few.
 const WIDENING: i64 = 8;
 const METADATA_INTERVAL: Duration = Duration::from_secs(5);
@@ -128,58 +134,62 @@ impl Records<'_> {
             return Ok(());
         }
 
-        let mut consumer = self.consumer(
-            unfinished
-                .iter()
-                .map(|(index, range)| (*index, range.start)),
-        )?;
-        let mut held = BTreeMap::<i32, VecDeque<ConsumerRecord>>::new();
-        let mut held_bytes = 0;
+        let share =
+            (FETCHED_BYTES / unfinished.len()).clamp(*SHARE_BYTES.start(), *SHARE_BYTES.end());
+        let config = (self.config.clone())
+            .set("max.partition.fetch.bytes", &share.to_string())
+            .set("fetch.max.bytes", &FETCH_BYTES.to_string())
+            // A fetch that waits would hold up the partitions that are resumed meanwhile.
+            .set("fetch.max.wait.ms", "10")
+            .set("max.poll.records", &i32::MAX.to_string());
+        let starts = unfinished
+            .iter()
+            .map(|(index, range)| (*index, range.start));
+        let mut consumer = self.consumer(&config, starts)?;
+        let mut merge = Merge::new(&unfinished, self.since_ms, share);
         let mut checked = Instant::now();
 
-        while !unfinished.is_empty() {
-            let polled = timeout(POSITION_POLL, consumer.poll())
-                .await
-                .unwrap_or(Ok(Vec::new()));
-            for record in polled.map_err(message)? {
-                checked = Instant::now();
-                let is_in_range = unfinished
-                    .get(&record.partition)
-                    .is_some_and(|range| record.offset < range.end);
-                if is_in_range && self.since_ms.is_none_or(|since| record.timestamp >= since) {
-                    held_bytes += size(&record);
-                    held.entry(record.partition).or_default().push_back(record);
+        while !merge.is_done() {
+            match timeout(POSITION_POLL, consumer.poll_batches()).await {
+                Ok(batches) => {
+                    checked = Instant::now();
+                    batches
+                        .map_err(message)?
+                        .into_iter()
+                        .try_for_each(|batch| merge.push(batch))?;
                 }
+                Err(_) if checked.elapsed() >= METADATA_INTERVAL => {
+                    self.partition_count(&Admin::new(&self.config).map_err(message)?)
+                        .await?;
+                    checked = Instant::now();
+                }
+                Err(_) => {}
+            }
+            for index in merge.awaited() {
+                let position = consumer.position(&self.partition(index)).await;
+                merge.advance(index, position.map_err(message)?);
             }
 
-            for (index, range) in unfinished.clone() {
-                let partition = self.partition(index);
-                if consumer.position(&partition).await.map_err(message)? >= range.end {
-                    consumer.pause(&[partition]).map_err(message)?;
-                    unfinished.remove(&index);
-                }
-            }
-
-            // A partition that has no record waiting may yet bring an older one.
-            while held_bytes > HELD_BYTES_MAX
-                || unfinished
-                    .keys()
-                    .all(|index| held.get(index).is_some_and(|queue| !queue.is_empty()))
-            {
-                let heads = held.values_mut().filter(|queue| !queue.is_empty());
-                let oldest = heads.min_by_key(|queue| queue.front().map(|record| record.timestamp));
-                let Some(record) = oldest.and_then(VecDeque::pop_front) else {
-                    break;
-                };
-                held_bytes -= size(&record);
+            // The next fetch travels while the records are printed.
+            self.pause_full(&mut consumer, &mut merge)?;
+            while let Some(record) = merge.pop()? {
                 each(&record)?;
             }
+            self.pause_full(&mut consumer, &mut merge)?;
+        }
+        Ok(())
+    }
 
-            if checked.elapsed() >= METADATA_INTERVAL {
-                self.partition_count(&Admin::new(&self.config).map_err(message)?)
-                    .await?;
-                checked = Instant::now();
-            }
+    /// Pauses the partitions that are ahead or finished, and resumes those that have room again.
+    fn pause_full(&self, consumer: &mut Consumer, merge: &mut Merge) -> Result<()> {
+        let [full, open] = merge
+            .take_changes()
+            .map(|indexes| Vec::from_iter(indexes.into_iter().map(|index| self.partition(index))));
+        if !full.is_empty() {
+            consumer.pause(&full).map_err(message)?;
+        }
+        if !open.is_empty() {
+            consumer.resume(&open).map_err(message)?;
         }
         Ok(())
     }
@@ -196,8 +206,8 @@ impl Records<'_> {
         let mut positions = BTreeMap::new();
         positions.extend(ranges.iter().map(|(index, range)| (*index, range.end)));
         loop {
-            let mut consumer =
-                self.consumer(positions.iter().map(|(index, offset)| (*index, *offset)))?;
+            let starts = positions.iter().map(|(index, offset)| (*index, *offset));
+            let mut consumer = self.consumer(&self.config, starts)?;
             let known = if adds_partitions {
                 positions.len()
             } else {
@@ -250,11 +260,15 @@ impl Records<'_> {
     }
 
     /// Starts a consumer of the partitions with these indexes, each at its offset.
-    fn consumer(&self, starts: impl Iterator<Item = (i32, i64)>) -> Result<Consumer> {
+    fn consumer(
+        &self,
+        config: &Config,
+        starts: impl Iterator<Item = (i32, i64)>,
+    ) -> Result<Consumer> {
         let starts: Vec<_> = starts
             .map(|(index, offset)| (self.partition(index), Offset::At(offset)))
             .collect();
-        let mut consumer = Consumer::new(&self.config).map_err(message)?;
+        let mut consumer = Consumer::new(config).map_err(message)?;
         consumer.assign(&starts).map_err(message)?;
         Ok(consumer)
     }
@@ -262,15 +276,4 @@ impl Records<'_> {
     fn partition(&self, index: i32) -> TopicPartition {
         TopicPartition::new(&self.topic.name, index)
     }
-}
-
-/// Estimates the memory of a record.
-fn size(record: &ConsumerRecord) -> usize {
-    size_of::<ConsumerRecord>()
-        + record
-            .key
-            .iter()
-            .chain(&record.value)
-            .map(|bytes| bytes.len())
-            .sum::<usize>()
 }

@@ -176,9 +176,13 @@ async fn list(admin: &mut Admin, output: &Output) -> Result<()> {
             .iter()
             .map(|mechanism| mechanism_name(*mechanism))
             .collect();
-        objects.push(json!({"user": name, "mechanisms": mechanisms, "acls": Value::from_iter(acls.iter().map(acl_json))}));
-        let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));
-        rows.push([name, cell(mechanisms.join(",")), cell(permissions(&acls))]);
+        if output.is_json() {
+            let acls = Value::from_iter(acls.iter().map(acl_json));
+            objects.push(json!({"user": name, "mechanisms": mechanisms, "acls": acls}));
+        } else {
+            let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));
+            rows.push([name, cell(mechanisms.join(",")), cell(permissions(&acls))]);
+        }
     }
 
     output.print(&objects.into(), || {

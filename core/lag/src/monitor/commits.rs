@@ -6,7 +6,7 @@
 
 use ottla_base::ids::TopicPartition;
 use ottla_base::time::{Now, Timestamp};
-use ottla_base::tree::{BTreeMap, IntoTree as _};
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
 use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord, Session,
 };
@@ -61,14 +61,19 @@ impl Monitor {
             .map_or(0, |known| known.partitions.len());
         topic.partitions.resize(count, Progress::default());
 
+        let chosen = self
+            .chosen
+            .iter()
+            .filter_map(|group| partition_of(group, count))
+            .into_set();
         let mut assignment = Vec::new();
         for (index, progress) in (0..).zip(&mut topic.partitions) {
             let end = self.tracker.high_watermark(&(TOPIC.to_owned(), index));
             progress.is_online = end.is_some();
             progress.is_polled = progress.has_gap || topic.is_denied;
-            if let Some(end) =
-                end.filter(|end| *end != progress.position.unwrap_or(0) && !topic.is_denied)
-            {
+            let is_read =
+                !topic.is_denied && (chosen.is_empty() || chosen.contains(&(index as usize)));
+            if let Some(end) = end.filter(|end| *end != progress.position.unwrap_or(0) && is_read) {
                 topic.reading.insert(index, end);
                 assignment.push((TopicPartition::new(TOPIC, index), progress.position));
             }
@@ -117,23 +122,28 @@ impl OffsetsTopic {
             .is_some_and(|progress| !progress.is_online)
     }
 
-    /// Returns the read progress in the group's partition of `__consumer_offsets`, which is found
-    /// by Kafka's rule from Java's hash code of the group id.
+    /// Returns the read progress in the group's partition of `__consumer_offsets`.
     fn progress_of(&self, group: &str) -> Option<&Progress> {
-        let hash = group.encode_utf16().fold(0_i32, |hash, unit| {
-            hash.wrapping_mul(31).wrapping_add(unit.into())
-        });
-        let hash = usize::try_from(hash.checked_abs().unwrap_or(0)).ok()?;
         self.partitions
-            .get(hash.checked_rem(self.partitions.len())?)
+            .get(partition_of(group, self.partitions.len())?)
     }
 
     /// Polls `__consumer_offsets` and passes its records to the lag tracker. Returns `true` once
     /// all partitions are read to their end, or access to the topic is denied.
-    pub(super) fn read(&mut self, now: Now, reader: &mut Consumer, tracker: &mut Tracker) -> bool {
+    pub(super) fn read(
+        &mut self,
+        now: Now,
+        reader: &mut Consumer,
+        chosen: &BTreeSet<String>,
+        tracker: &mut Tracker,
+    ) -> bool {
         loop {
             reader.tick(now, &Compressors::default());
-            reader.poll_each(usize::MAX, |record| _ = replay(now.wall, &record, tracker));
+            reader.poll_each(usize::MAX, |record| {
+                if chosen.is_empty() || group_of(&record).is_some_and(|id| chosen.contains(id)) {
+                    replay(now.wall, &record, tracker);
+                }
+            });
             if !reader.needs_tick() {
                 break;
             }
@@ -180,6 +190,22 @@ impl OffsetsTopic {
             progress.position = position.max(Some(end));
         }
     }
+}
+
+/// Returns a group's partition among `count`, by Kafka's rule from Java's hash code of its id.
+fn partition_of(group: &str, count: usize) -> Option<usize> {
+    let hash = group.encode_utf16().fold(0_i32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(unit.into())
+    });
+    usize::try_from(hash.checked_abs().unwrap_or(0))
+        .ok()?
+        .checked_rem(count)
+}
+
+/// Returns the group of a commit without decoding it. Its id follows the key's version.
+fn group_of(record: &ConsumerRecord) -> Option<&str> {
+    let ([_, _, high, low], rest) = record.key.as_ref()?.split_first_chunk()?;
+    str::from_utf8(rest.get(..u16::from_be_bytes([*high, *low]).into())?).ok()
 }
 
 /// Updates the lag tracker from one `__consumer_offsets` record. Returns `None` if the record is

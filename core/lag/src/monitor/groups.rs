@@ -78,7 +78,8 @@ impl Monitor {
         let is_complete = self.groups.silent.is_empty() && self.session.is_ready();
         let topic = &self.offsets_topic;
         self.groups.known.retain(|id, group| {
-            group.coordinator.is_some() || !is_complete || topic.is_offline(id)
+            let is_chosen = self.chosen.is_empty() || self.chosen.contains(id);
+            is_chosen && (group.coordinator.is_some() || !is_complete || topic.is_offline(id))
         });
 
         let mut with_members = BTreeMap::<_, Vec<Str>>::new();

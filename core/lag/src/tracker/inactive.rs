@@ -40,7 +40,7 @@ impl Tracker {
             } else {
                 count
             };
-            if self.spare_windows_used + count <= WINDOWS_MAX {
+            if self.keeps_all_windows || self.spare_windows_used + count <= WINDOWS_MAX {
                 self.spare_windows_used += count;
                 group.open_windows(now);
             } else {
