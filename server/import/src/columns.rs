@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
+use crate::document::json_string;
 use crate::input::Input;
 use crate::number::{self, DecimalMark};
 use crate::options::Options;
@@ -30,6 +31,8 @@ const TOTALS: [&str; 11] = [
     "총합계",
     "계",
 ];
+/// Booleans, numbers with two marks, and dates in three orders.
+const INTERPRETATIONS_MAX: usize = 6;
 /// A reading is no longer tried after so many values have not fitted it.
 const MISFITS_MAX: u64 = 100;
 
@@ -63,7 +66,7 @@ impl Interpretation {
 
     /// Parses a cell's text as this type (boolean, number or time), and returns it in normalised
     /// form. Returns `None` if it does not parse.
-    fn read(self, text: &str) -> Option<String> {
+    fn read(self, text: &str) -> Option<Cow<'_, str>> {
         match self {
             Self::Boolean => ["true", "false"]
                 .iter()
@@ -78,11 +81,12 @@ impl Interpretation {
     /// a time of day. One such cell makes its whole column be written that way, so that `2` becomes
     /// `2.0`.
     fn is_long(self, result: &str) -> bool {
-        result.contains(if matches!(self, Self::Time(_)) {
-            'T'
+        let mark = if matches!(self, Self::Time(_)) {
+            b'T'
         } else {
-            '.'
-        })
+            b'.'
+        };
+        result.bytes().any(|byte| byte == mark)
     }
 
     fn is_number(self) -> bool {
@@ -161,6 +165,8 @@ struct Evidence {
 /// A CSV column with its name, position and inferred type.
 pub(crate) struct Column {
     pub(crate) name: String,
+    /// The name in JSON, with its colon.
+    pub(crate) member_start: String,
     /// The column's index in a row.
     pub(crate) index: usize,
     /// `None` for text.
@@ -216,7 +222,7 @@ impl Column {
             field.trim()
         };
         let Some(reading) = self.reading else {
-            let normalized = if self.is_verbatim || is_nfc(text) {
+            let normalized = if self.is_verbatim || text.is_ascii() || is_nfc(text) {
                 text.into()
             } else {
                 text.nfc().collect()
@@ -233,9 +239,9 @@ impl Column {
             .read(text)
             .ok_or("the file has changed since it was checked.")?;
         if self.is_long && !reading.is_long(&result) {
-            result += if self.is_string() { "T00:00:00" } else { ".0" };
+            *result.to_mut() += if self.is_string() { "T00:00:00" } else { ".0" };
         }
-        Ok(Some(result.into()))
+        Ok(Some(result))
     }
 }
 
@@ -334,6 +340,7 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
         }
 
         columns.push(Column {
+            member_start: json_string(&name) + ":",
             name,
             index,
             reading: chosen.map(|trial| trial.reading),
@@ -409,14 +416,14 @@ impl ColumnStatistics {
         }
         self.has_value_below_thousand |= number::is_below_thousand(text);
         self.has_value_without_unit = self.has_value_without_unit || !number::has_unit(text);
-        self.has_value_unlike_code |= !number::may_be_non_numeric(text);
+        self.has_value_unlike_code =
+            self.has_value_unlike_code || !number::may_be_non_numeric(text);
 
-        let mut results: Vec<(Interpretation, String)> = Vec::new();
-        for trial in self
-            .trials
-            .iter_mut()
-            .filter(|trial| trial.misfits < MISFITS_MAX)
-        {
+        // Most values read as they are written, and those need no list.
+        let mut respelled: Vec<(Interpretation, Cow<'_, str>)> = Vec::new();
+        let mut unchanged = [None; INTERPRETATIONS_MAX];
+        let trials = self.trials.iter_mut().enumerate();
+        for (index, trial) in trials.filter(|(_, trial)| trial.misfits < MISFITS_MAX) {
             let Some(result) = trial.reading.read(text) else {
                 trial.misfits += 1;
                 trial.first_misfit.get_or_insert_with(cell);
@@ -428,16 +435,23 @@ impl ColumnStatistics {
                 trial.decimals = trial.decimals.max(number::written_decimals(text, mark));
             }
 
-            for (other, _) in results.iter().filter(|(_, other)| *other != result) {
+            let is_unchanged = result == text;
+            let others = respelled.iter().filter(|(_, other)| *other != result);
+            let unchanged_others = unchanged.iter().flatten().filter(|_| !is_unchanged);
+            for other in unchanged_others.chain(others.map(|(other, _)| other)) {
                 let pair = [*other, trial.reading];
                 if self.differences.iter().all(|(known, _)| *known != pair) {
                     self.differences.push((pair, cell()));
                 }
             }
-            results.push((trial.reading, result));
+            if is_unchanged {
+                unchanged[index] = Some(trial.reading);
+            } else {
+                respelled.push((trial.reading, result));
+            }
         }
 
-        if results.iter().all(|(_, result)| result != text) {
+        if unchanged.iter().all(Option::is_none) {
             self.first_respelled.get_or_insert_with(cell);
         }
     }

@@ -165,33 +165,45 @@ impl<'a> Document<'a> {
     /// Converts a CSV row to a record whose value is a JSON object and whose key comes from
     /// `key_columns`.
     fn record(&self, row: &Row, columns: &[Column], key_columns: &[usize]) -> Result<Record> {
-        let values = columns
-            .iter()
-            .map(|column| self.json(column, row.fields.get(column.index).unwrap_or_default()));
+        let field = |column: &Column| row.fields.get(column.index).unwrap_or_default();
+        let mut value = Vec::with_capacity(2 * row.fields.as_slice().len() + 24 * columns.len());
+        value.push(b'{');
+        for (index, column) in columns.iter().enumerate() {
+            value.extend((index > 0).then_some(b','));
+            value.extend_from_slice(column.member_start.as_bytes());
+            self.write_json(&mut value, column, field(column))?;
+        }
+        value.push(b'}');
+
+        let keys = key_columns.iter().map(|index| &columns[*index]);
+        let values = keys.clone().map(|column| self.json(column, field(column)));
         let values = values.collect::<Result<Vec<_>>>()?;
-        let fields = Vec::from_iter(
-            columns
-                .iter()
-                .zip(&values)
-                .map(|(column, value)| (&*column.name, &**value)),
-        );
-        let key = key(&Vec::from_iter(
-            key_columns.iter().map(|index| fields[*index]),
-        ))?;
+        let fields = keys
+            .zip(&values)
+            .map(|(column, value)| (&*column.name, &**value));
         Ok(Record {
             line: row.line,
-            key,
-            value: object(&fields),
+            key: key(&Vec::from_iter(fields))?,
+            value: String::from_utf8(value).expect("JSON is text"),
         })
+    }
+
+    fn write_json(&self, json: &mut Vec<u8>, column: &Column, field: &str) -> Result<()> {
+        match column.convert(field, self.options)? {
+            None => json.extend_from_slice(b"null"),
+            Some(text) if column.is_string() => {
+                serde_json::to_writer(json, &*text).expect("any text is a string of JSON");
+            }
+            Some(literal) => json.extend_from_slice(literal.as_bytes()),
+        }
+        Ok(())
     }
 
     /// Converts one CSV field to JSON text by its column's type.
     fn json(&self, column: &Column, field: &str) -> Result<String> {
-        Ok(match column.convert(field, self.options)? {
-            None => "null".to_owned(),
-            Some(text) if column.is_string() => json_string(&text),
-            Some(literal) => literal.into_owned(),
-        })
+        let mut json = Vec::new();
+        self.write_json(&mut json, column, field)?;
+        Ok(String::from_utf8(json).expect("JSON is text"))
     }
 
     /// Describes for the user how the file is read: its format and encoding, its fields with their

@@ -277,21 +277,9 @@ impl<R: BufRead> DecodingReader<R> {
             decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
         self.bytes.consume(read);
 
-        let mut decoded = Vec::with_capacity(text.len() + 1);
-        for byte in text.bytes() {
-            match (std::mem::replace(&mut self.last_byte, byte), byte) {
-                (_, b'\r') if self.keeps_line_breaks => decoded.push(byte),
-                (b'\r', b'\n') if !self.keeps_line_breaks => {}
-                (_, b'\r' | b'\n') => {
-                    decoded.push(b'\n');
-                    self.line += 1;
-                }
-                _ => decoded.push(byte),
-            }
-        }
-
+        let name = name_of(decoder.encoding());
+        let mut decoded = self.with_line_feeds(text.into_bytes());
         if let DecoderResult::Malformed(..) = result {
-            let name = name_of(decoder.encoding());
             let advice =
                 "Name the file's encoding, as in --encoding CP949, windows-1252, Shift_JIS or GBK.";
             return Err(invalid_data_error(
@@ -310,6 +298,28 @@ impl<R: BufRead> DecodingReader<R> {
         }
         self.decoded = io::Cursor::new(decoded);
         Ok(true)
+    }
+
+    /// Turns the line breaks of the next piece of text into LF, and counts them.
+    fn with_line_feeds(&mut self, mut text: Vec<u8>) -> Vec<u8> {
+        let follows_return = self.last_byte == b'\r';
+        self.last_byte = text.last().copied().unwrap_or(self.last_byte);
+        if !self.keeps_line_breaks && (follows_return || text.contains(&b'\r')) {
+            let mut changed = Vec::with_capacity(text.len() + 1);
+            let mut start = 0;
+            for end in memchr::memchr_iter(b'\r', &text).chain([text.len()]) {
+                let piece = &text[start..end];
+                let rest = piece
+                    .strip_prefix(b"\n")
+                    .filter(|_| start > 0 || follows_return);
+                changed.extend_from_slice(rest.unwrap_or(piece));
+                changed.extend((end < text.len()).then_some(b'\n'));
+                start = end + 1;
+            }
+            text = changed;
+        }
+        self.line += memchr::memchr_iter(b'\n', &text).count() as u64;
+        text
     }
 }
 

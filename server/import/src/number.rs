@@ -1,5 +1,6 @@
 //! Reads a number as people and spreadsheets write it, and keeps all its digits.
 
+use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
 /// A larger exponent is beyond a double.
@@ -25,7 +26,36 @@ impl DecimalMark {
 /// of 64 bits.
 ///
 /// Codes that only look like numbers are refused: `007`, `+8210`, `12E3`, and more than 64 bits.
-pub(crate) fn parse(text: &str, mark: DecimalMark) -> Option<String> {
+pub(crate) fn parse(text: &str, mark: DecimalMark) -> Option<Cow<'_, str>> {
+    match plain(text, mark) {
+        Some(plain) => Some(plain.into()),
+        None if text.starts_with(|letter: char| letter.is_ascii_alphabetic()) => None,
+        None => parse_any(text, mark).map(Cow::from),
+    }
+}
+
+/// Does what [`parse`] does for the many numbers that are written as in JSON.
+fn plain(text: &str, mark: DecimalMark) -> Option<&str> {
+    const DIGITS_MAX: usize = 18;
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, rest) = unsigned.split_at(unsigned.bytes().take_while(u8::is_ascii_digit).count());
+    let is_whole_plain = match whole.as_bytes() {
+        [b'0'] => unsigned.len() == text.len(),
+        [b'1'..=b'9', ..] => whole.len() <= DIGITS_MAX,
+        _ => false,
+    };
+
+    match rest.strip_prefix('.') {
+        _ if !is_whole_plain => None,
+        Some(fraction) if mark == DecimalMark::Point && is_digits(fraction) => {
+            let zeros = fraction[1..].bytes().rev().take_while(|byte| *byte == b'0');
+            Some(&text[..text.len() - zeros.count()])
+        }
+        _ => rest.is_empty().then_some(text),
+    }
+}
+
+fn parse_any(text: &str, mark: DecimalMark) -> Option<String> {
     let text: String = text.chars().map(normalize_char).collect();
     let (decimal_mark, group_marks) = mark.separators();
     let negative = (text.strip_prefix('-').or_else(|| text.strip_suffix('-')))
@@ -78,10 +108,10 @@ pub(crate) fn parse(text: &str, mark: DecimalMark) -> Option<String> {
 
 /// Counts the digits that are written after the decimal mark, including zeros at the end.
 pub(crate) fn written_decimals(text: &str, mark: DecimalMark) -> usize {
-    let Some((_, fraction)) = text.split_once(mark.separators().0) else {
-        return 0;
-    };
-    fraction.bytes().take_while(u8::is_ascii_digit).count()
+    let from_mark = text
+        .bytes()
+        .skip_while(|byte| char::from(*byte) != mark.separators().0);
+    from_mark.skip(1).take_while(u8::is_ascii_digit).count()
 }
 
 /// Tells whether the text is a lone dash, which statistics and accounts write for no number.
@@ -169,6 +199,31 @@ fn shift_decimal_point(whole: &str, fraction: &str, exponent: i32) -> (String, S
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_plain_number_is_read_as_any_other() {
+        for sign in ["", "-"] {
+            for whole in [
+                "",
+                "0",
+                "00",
+                "7",
+                "10",
+                "999999999999999999",
+                "9999999999999999999",
+            ] {
+                for fraction in ["", ".", ".0", ".00", ".5", ".050", ".500", ",5", ".5e1"] {
+                    let text = [sign, whole, fraction].concat();
+                    for mark in [DecimalMark::Point, DecimalMark::Comma] {
+                        assert_eq!(
+                            parse(&text, mark).as_deref(),
+                            parse_any(&text, mark).as_deref()
+                        );
+                    }
+                }
+            }
+        }
+    }
 
     #[test]
     fn numbers_keep_their_digits_and_codes_are_refused() {

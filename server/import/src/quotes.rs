@@ -58,8 +58,8 @@ impl<R: BufRead> QuoteValidator<R> {
     /// Reads the next CSV line into the buffer, validating its quotes and removing the spaces
     /// around quoted fields. Returns false at the end of the input.
     fn prepare(&mut self) -> io::Result<bool> {
-        let mut line = Vec::new();
-        let mut prepared = Vec::new();
+        let mut line = std::mem::take(&mut self.prepared).into_inner();
+        line.clear();
         let is_within_row = self.state == State::Quoted;
         if !is_within_row {
             self.room = RECORD_BYTES_MAX;
@@ -87,6 +87,14 @@ impl<R: BufRead> QuoteValidator<R> {
             };
         }
 
+        let is_bare = !is_within_row && self.line >= self.first_line;
+        if is_bare && line.ends_with(b"\n") && memchr::memchr2(b'"', b'\r', &line).is_none() {
+            self.line += 1;
+            self.prepared = io::Cursor::new(line);
+            return Ok(true);
+        }
+
+        let mut prepared = Vec::with_capacity(line.len());
         let bytes = if self.line < self.first_line {
             &b"\n"[..]
         } else {

@@ -281,6 +281,8 @@ impl Sample {
 struct Rows<'a> {
     input: &'a Input,
     reader: csv::Reader<Box<dyn io::Read>>,
+    /// The buffer of the next row, which is sized by the last one.
+    fields: StringRecord,
 }
 
 impl<'a> Rows<'a> {
@@ -299,7 +301,12 @@ impl<'a> Rows<'a> {
             .has_headers(false)
             .flexible(true)
             .from_reader(text);
-        Ok(Self { input, reader })
+        let fields = StringRecord::new();
+        Ok(Self {
+            input,
+            reader,
+            fields,
+        })
     }
 
     /// Returns the number of the line that the reader has reached.
@@ -312,19 +319,21 @@ impl Iterator for Rows<'_> {
     type Item = Result<Row>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut fields = StringRecord::new();
         loop {
             match self
                 .reader
-                .read_record(&mut fields)
+                .read_record(&mut self.fields)
                 .map_err(csv::Error::into_kind)
             {
                 Ok(false) => return None,
-                Ok(true) if fields.iter().all(|field| field.trim().is_empty()) => {}
+                Ok(true) if self.fields.iter().all(|field| field.trim().is_empty()) => {}
                 Ok(true) => {
                     // The record's own position is that of the empty lines before it.
+                    let bytes = self.fields.as_slice().as_bytes();
                     let line =
-                        self.next_line() - 1 - fields.as_slice().matches('\n').count() as u64;
+                        self.next_line() - 1 - memchr::memchr_iter(b'\n', bytes).count() as u64;
+                    let room = StringRecord::with_capacity(2 * bytes.len(), self.fields.len() + 1);
+                    let fields = std::mem::replace(&mut self.fields, room);
                     return Some(Ok(Row { line, fields }));
                 }
                 Err(csv::ErrorKind::Io(error)) => return Some(Err(self.input.error(&error))),

@@ -1,5 +1,7 @@
 //! Reads a date, with or without a time, as people and spreadsheets write it.
 
+use std::borrow::Cow;
+
 use jiff::civil::{Date, Time};
 
 const MONTHS: [&str; 12] = [
@@ -16,6 +18,7 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
+const DATE_BYTES: usize = "2026-01-01".len();
 /// A year of two digits is in the last century from this one on, as in POSIX.
 const FIRST_SHORT_YEAR: i16 = 69;
 
@@ -31,7 +34,40 @@ pub(crate) enum DateOrder {
 
 /// Converts a date to ISO 8601, with a time and a zone only if the text has them; `None` if it is
 /// no date. `order` is for dates that do not begin with a four-digit year.
-pub(crate) fn parse(text: &str, order: DateOrder) -> Option<String> {
+pub(crate) fn parse(text: &str, order: DateOrder) -> Option<Cow<'_, str>> {
+    if is_plain(text) {
+        return Some(text.into());
+    } else if let Some((date, time)) = text.split_at_checked(DATE_BYTES)
+        && let Some(time) = time.strip_prefix(' ')
+        && let joined = [date, "T", time].concat()
+        && is_plain(&joined)
+    {
+        return Some(joined.into());
+    }
+    parse_any(text, order).map(Cow::from)
+}
+
+/// Tells whether `text` is a date, or one with whole seconds, just as [`parse`] would write it.
+fn is_plain(text: &str) -> bool {
+    const FORM: &[u8] = b"0000-00-00T00:00:00Z";
+    let fits = |(byte, form): (u8, &u8)| byte == *form || *form == b'0' && byte.is_ascii_digit();
+    if ![DATE_BYTES, FORM.len() - 1, FORM.len()].contains(&text.len())
+        || !text.bytes().zip(FORM).all(fits)
+    {
+        return false;
+    }
+
+    let pair = |at: usize| {
+        text.get(at..at + 2)
+            .map_or(0, |digits| digits.parse().unwrap_or(0))
+    };
+    let year = i16::from(pair(0)) * 100 + i16::from(pair(2));
+    year >= 1000
+        && Date::new(year, pair(5), pair(8)).is_ok()
+        && Time::new(pair(11), pair(14), pair(17), 0).is_ok()
+}
+
+fn parse_any(text: &str, order: DateOrder) -> Option<String> {
     let (parts, rest) = split_date(text)?;
     let date = parse_date(parts, order)?;
     match rest.trim_start_matches([' ', 'T', ',']) {
