@@ -29,7 +29,8 @@ fn folder_to_embed() -> Option<PathBuf> {
         .filter(|page| page.join("index.html").is_file())
 }
 
-/// Adds the files of a folder, by their paths below the page's.
+/// Adds the files of a folder, by their paths below the page's. Of a file that is there
+/// compressed too, only that form is added.
 fn add(page: &Path, folder: &Path, table: &mut String) {
     let mut entries: Vec<PathBuf> = fs::read_dir(folder)
         .expect("a folder")
@@ -40,7 +41,7 @@ fn add(page: &Path, folder: &Path, table: &mut String) {
     for path in entries {
         if path.is_dir() {
             add(page, &path, table);
-        } else {
+        } else if !path.with_added_extension("br").exists() {
             let name = path
                 .strip_prefix(page)
                 .expect("below it")

@@ -110,7 +110,11 @@ pub fn optimised() -> Outcome<PathBuf> {
 
 /// Names the server's package too, so that all optimised programs share its libraries.
 fn build_optimised(targets: &str) -> Outcome {
-    let build = format!("cargo build --release -p ottla-server -p ottla-bench {targets}");
+    // Profilers need the symbols.
+    let build = format!(
+        "cargo build --release --config profile.release.package.ottla-server.strip=false \
+         -p ottla-server -p ottla-bench {targets}"
+    );
     run(command(build.split(' ')), BENCH_MAX)
 }
 

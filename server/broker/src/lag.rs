@@ -184,6 +184,7 @@ impl MonitorSetup {
         watch(
             self.connection,
             self.settings.rules,
+            &[],
             |monitor, report, trouble| {
                 if is_stopped.load(Ordering::Relaxed) {
                     return Some(());
@@ -212,15 +213,16 @@ impl MonitorSetup {
 
 /// Runs a lag monitor on this thread, calling `look` after each tick until it returns `Some`.
 /// `look` gets the new lag report, if there is one. It also gets an error message while the cluster
-/// is unreachable.
+/// is unreachable. Without `groups`, all are watched.
 pub fn watch<T>(
     connection: Connection,
     rules: Rules,
+    groups: &[String],
     mut look: impl FnMut(&mut Monitor, Option<Report>, Option<String>) -> Option<T>,
 ) -> T {
     let started = Instant::now();
     let addresses = connection.addresses();
-    let mut monitor = Monitor::new(connection.bootstrap.clone(), rules);
+    let mut monitor = Monitor::new(connection.bootstrap.clone(), rules).only(groups);
     let mut links = MonitorLinks::new(connection);
     let mut served = Vec::new();
     loop {

@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCod
 use axum::response::IntoResponse as _;
 use ottla_base::tree::IntoTree as _;
 pub use ottla_http::plain;
+use tokio::sync::OnceCell;
 
 /// The files built into the binary, by path. It is empty unless the page was built before a release
 /// build of this binary. A file takes no memory until it is first requested.
@@ -27,6 +28,7 @@ static EMBEDDED: LazyLock<BTreeMap<&str, EmbeddedFile>> = LazyLock::new(|| {
                 EmbeddedFile {
                     bytes,
                     file: OnceLock::new(),
+                    plain: OnceCell::new(),
                 },
             )
         })
@@ -59,6 +61,8 @@ struct File {
 struct EmbeddedFile {
     bytes: &'static [u8],
     file: OnceLock<File>,
+    /// Its content without Brotli, once a client has needed that.
+    plain: OnceCell<File>,
 }
 
 /// Serves any static file of the playground, the console or the manual.
@@ -195,11 +199,10 @@ fn folder_of(variable: Option<OsString>) -> Option<PathBuf> {
 /// Looks up a static file in the binary or, if no files are embedded, in the page's folder.
 async fn find(path: &str) -> Option<File> {
     if !EMBEDDED.is_empty() {
-        let EmbeddedFile { bytes, file } = EMBEDDED.get(path)?;
-        return Some(
-            file.get_or_init(|| File::new(Bytes::from_static(bytes)))
-                .clone(),
-        );
+        return match EMBEDDED.get(path) {
+            Some(file) => Some(file.stored()),
+            None => EMBEDDED.get(&*format!("{path}.br"))?.decompressed().await,
+        };
     }
 
     let folder = FOLDER.as_ref()?;
@@ -212,6 +215,25 @@ async fn find(path: &str) -> Option<File> {
     let path = folder.join(path);
     let read = move || std::fs::read(path).map(|bytes| File::new(bytes.into()));
     tokio::task::spawn_blocking(read).await.ok()?.ok()
+}
+
+impl EmbeddedFile {
+    fn stored(&self) -> File {
+        let new = || File::new(Bytes::from_static(self.bytes));
+        self.file.get_or_init(new).clone()
+    }
+
+    /// Browsers take Brotli only over HTTPS and from localhost.
+    async fn decompressed(&self) -> Option<File> {
+        let mut bytes = self.bytes;
+        let decompress = move || {
+            let mut plain = Vec::new();
+            brotli_decompressor::BrotliDecompress(&mut bytes, &mut plain)?;
+            std::io::Result::Ok(File::new(plain.into()))
+        };
+        let new = async || tokio::task::spawn_blocking(decompress).await?;
+        self.plain.get_or_try_init(new).await.ok().cloned()
+    }
 }
 
 impl File {
@@ -281,7 +303,7 @@ pub(crate) fn has_manual() -> bool {
             .as_ref()
             .is_some_and(|folder| folder.join(MANUAL_INDEX).is_file());
     }
-    EMBEDDED.contains_key(MANUAL_INDEX)
+    EMBEDDED.keys().any(|path| path.starts_with(MANUAL_INDEX))
 }
 
 #[cfg(test)]
@@ -337,6 +359,18 @@ mod tests {
             );
             assert_eq!(ask(&tags, "compressed").status(), StatusCode::OK);
         }
+    }
+
+    #[tokio::test]
+    async fn a_compressed_file_is_also_served_plain() {
+        let file = EmbeddedFile {
+            bytes: b"\x8b\x02\x80Ottla\n\x03",
+            file: OnceLock::new(),
+            plain: OnceCell::new(),
+        };
+        let plain = file.decompressed().await.expect("it is Brotli");
+        assert_eq!(plain.bytes, "Ottla\n");
+        assert_ne!(plain.tag, file.stored().tag);
     }
 
     #[tokio::test]
