@@ -207,6 +207,20 @@ class Brokers(Shell):
         self.sh("ottla topic delete t")
         until("it ends", lambda: "the topic t was deleted" in followed())
 
+    def test_tail_merges_more_than_it_may_hold_by_time(self) -> None:
+        self.sh("ottla topic create t -p 100")
+        producer, first_ms = Producer({**self.client, "linger.ms": 50}), int(time.time() * 1000) - 10**6
+        for value in range(20_000):
+            producer.produce("t", f"{value:<9999}", partition=value * 7 % 100, timestamp=first_ms + value)
+        producer.flush(PATIENCE_S)
+        shown = self.sh("ottla tail t --from-beginning | cut -c-5")
+        self.assertEqual(shown.split(), list(map(str, range(20_000))))
+
+    def test_a_group_is_described_beside_many_finished_ones(self) -> None:
+        self.sh("ottla topic create t -p 50; seq 5 | ottla produce t -p 0")
+        self.sh("for job in $(seq 60) mine; do ottla group reset $job --topic t --to-earliest; done")
+        self.assertRegex(self.sh("ottla group describe mine"), r"mine +t +0 .* 0 +5 +5 ")
+
     def test_groups(self) -> None:
         self.sh("seq 5 | ottla produce t")
         self.follows("""

@@ -10,7 +10,7 @@ use crate::parts::operations::{beside_kafka, python_with, readers, with_stores};
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, run};
 use crate::suites::WHOLE;
-use crate::system::{KCAT, POSTGRES, TIME, VALGRIND, require};
+use crate::system::{CHROMIUM, KCAT, POSTGRES, TIME, VALGRIND, require};
 use crate::tools;
 
 /// Each row of a table may wait 15 minutes for a JVM to warm up.
@@ -24,6 +24,8 @@ pub const HELP: &str = "Benchmarks:
                         also go with --cluster, --instructions, --limit, --saturate, --tail and --latency
   bench --sides SIDE... chooses the columns of those: ottla, none (Ottla without syncs), kafka, flush (Kafka
                         with syncs), and for --saturate the limit with syncs
+  bench --wide [--seed N] [--only PATTERN]
+                        each feature through each interface at two sizes, the worst first; it needs `dist`
   bench --streams [--only stores] [--rounds N] [--records N] [--ottla-only | --kafka-only]
                         Streams in Java and in Rust
   bench --client [--rounds N] [--records N]
@@ -85,6 +87,7 @@ pub fn bench(arguments: &[&str]) -> Outcome {
             )
         },
         "--views" => views,
+        "--wide" => wide,
         "--worker" => worker::bench,
         _ => return broker(arguments),
     };
@@ -189,6 +192,17 @@ fn views(binary: &Path, arguments: &[&str]) -> Outcome {
     readers()?;
     let mut bench = python_with(binary, "env", "views_bench")?;
     bench.args(arguments).env("OTTLA_ENGINES", tools::folder());
+    run(bench, BENCH_MAX)
+}
+
+fn wide(binary: &Path, arguments: &[&str]) -> Outcome {
+    require(&[CHROMIUM, KCAT, TIME])?;
+    tools::npm()?;
+    build_optimised("--features loads --bin load-client --bin load-streams")?;
+    let mut bench = python_with(binary, "env", "wide")?;
+    bench
+        .args(arguments)
+        .env("OTTLA_LOADS", target().join("release"));
     run(bench, BENCH_MAX)
 }
 

@@ -237,6 +237,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn plain_times_are_read_as_any_other() {
+        for date in [
+            "2024-02-29",
+            "2023-02-29",
+            "2024-13-01",
+            "2024-00-10",
+            "0999-01-01",
+        ] {
+            for time in [
+                "",
+                "T23:59:59",
+                " 00:00:00Z",
+                "T24:00:00",
+                "T12:60:00Z",
+                "T12:00:60",
+                "T1",
+            ] {
+                let text = [date, time].concat();
+                let plain = parse(&text, DateOrder::Dmy).map(Cow::into_owned);
+                assert_eq!(plain, parse_any(&text, DateOrder::Dmy), "{text}");
+            }
+        }
+    }
+
+    #[test]
     fn dates_and_times_become_iso_and_get_no_zone() {
         let table = [
             ("2024/3/2", "2024-03-02"),

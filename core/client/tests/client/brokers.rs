@@ -21,6 +21,7 @@ use ottla_client::{Consumer, LinkEffect, LinkEvent, LinkId, Producer, SessionCon
 
 /// A request that a test answers.
 pub struct Asked {
+    pub link: LinkId,
     pub api: ApiKey,
     pub version: i16,
     correlation_id: i32,
@@ -190,6 +191,7 @@ impl Brokers {
                             let version = header.request_api_version;
                             let correlation_id = header.correlation_id;
                             let mut asked = Asked {
+                                link,
                                 api,
                                 version,
                                 correlation_id,

@@ -7,9 +7,10 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{Message as _, Records};
 use ottla_record::BatchOptions;
 
-use super::brokers::{Asked, Brokers};
+use super::brokers::{Asked, Brokers, Client};
 use super::consuming::{batch, consumer, fetch_offset, fetched, read};
-use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent};
+use ottla_client::consumer::ConsumerOptions;
+use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, LinkEvent};
 
 const VALUE_BYTES: usize = 2_000;
 
@@ -189,4 +190,41 @@ fn a_fetch_that_is_refused_as_a_whole_is_repeated_after_a_pause() {
         })
     });
     assert_eq!(fetches, 5);
+}
+
+#[test]
+fn an_idle_consumer_fetches_seldom_and_still_seeks_at_once() {
+    let mut brokers = Brokers::new(&[(1, 0)]);
+    let mut consumer = consumer(false).with_options(ConsumerOptions {
+        waits_longer_when_idle: true,
+        ..ConsumerOptions::default()
+    });
+
+    // Each fetch stays open for all of its wait, and then ends without records.
+    let mut waits = Vec::new();
+    let mut response = None;
+    for _ in 0..8 {
+        if let Some(event) = response.take() {
+            Client::handle(&mut consumer, brokers.now(), event);
+        }
+        brokers.pass(&mut consumer, 10, |asked| {
+            let request = FetchRequest::decode(&mut asked.body, asked.version).unwrap();
+            waits.push(request.max_wait_ms);
+            response = Some(LinkEvent::Received(
+                asked.link,
+                fetched(asked, Vec::new(), &[]),
+            ));
+            None
+        });
+        brokers.now_ms += waits[waits.len() - 1] as u64 - 10;
+    }
+    assert_eq!(waits, [500, 500, 500, 500, 500, 2_000, 4_000, 5_000]);
+
+    consumer.seek(&TopicPartition::new("t", 0), 7);
+    let mut offsets = Vec::new();
+    brokers.pass(&mut consumer, 10, |asked| {
+        offsets.push(fetch_offset(asked));
+        None
+    });
+    assert_eq!(offsets, [7]);
 }

@@ -68,3 +68,32 @@ fn a_hung_broker_that_has_left_the_cluster_is_not_awaited_again() {
     brokers.pass(&mut session, 10, |_| None);
     assert_eq!(session.network().is_ready(&hung, Lane::Data), None);
 }
+
+#[test]
+fn a_late_request_is_given_up_once_its_broker_has_left_the_cluster() {
+    let mut brokers = Brokers::new(&[(1, 0)]);
+    let mut session = Session::new(Brokers::session());
+    session.abandon_hung_brokers();
+    brokers.pass(&mut session, 10, |_| None);
+    let [listed, dropped] = ["b:9092", "b:9093"].map(|address| Target::parse(address).unwrap());
+    for hung in [&listed, &dropped] {
+        let to = Destination::Coordinator(hung.clone());
+        let request = FindCoordinatorRequest::default();
+        session
+            .send(brokers.now().monotonic, &to, (1, 3), request)
+            .unwrap();
+    }
+
+    let mut awaited_after = |ms| {
+        brokers.pass(&mut session, ms, |_| None);
+        [&listed, &dropped].map(|hung| {
+            session
+                .network()
+                .is_ready(hung, Lane::Coordination)
+                .is_some()
+        })
+    };
+    assert_eq!(awaited_after(900), [true, true]);
+    assert_eq!(awaited_after(200), [true, false]);
+    assert_eq!(awaited_after(20_000), [true, false]);
+}

@@ -106,6 +106,31 @@ fn a_record_passes_through_json_and_values() {
     }
 }
 
+#[test]
+fn wanted_fields_are_those_of_the_whole_value() {
+    for (format, schema, own, _) in &SAMPLES[..2] {
+        let codec = codec(*format, schema);
+        let payload = payload(&codec, own);
+        let mut compared = 0;
+        for (number, bytes) in mutations(&payload, 2000).enumerate() {
+            let Ok(Value::Struct(whole)) = codec.decode(&bytes) else {
+                continue;
+            };
+            let wanted = Vec::from_iter((0..whole.len()).map(|at| number >> at & 1 == 1));
+            let mut fields = Vec::new();
+            if codec.decode_fields(&bytes, &wanted, &mut fields).is_some() {
+                let kept = whole.into_iter().zip(wanted);
+                let kept =
+                    kept.map(|(value, is_wanted)| if is_wanted { value } else { Value::Null });
+                assert_eq!(fields, Vec::from_iter(kept), "{format}: {bytes:?}");
+                compared += 1;
+            }
+        }
+        // The sample of Protobuf has a `oneof`, which no plan reads.
+        assert!(compared > 100 || *format == Format::Protobuf, "{compared}");
+    }
+}
+
 fn visit() -> Schema {
     Schema::structure([
         ("n", Schema::int16().with_default(1_i16)),

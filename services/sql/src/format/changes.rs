@@ -219,7 +219,9 @@ impl ChangeReader {
             let name = schema.fields()[*index].name();
             let value = std::mem::take(&mut values[*index]);
             *place = conversion.apply(value, fit).map_err(|it| it.within(name))?;
-            if let Some(text) = place.as_str().filter(|_| column.is_padded) {
+            if column.is_padded
+                && let Some(text) = place.as_str()
+            {
                 *place = text.trim_end_matches(' ').into();
             }
 

@@ -66,6 +66,14 @@ const WINDOWS: &[&str] = &[
     "AVG({D}) OVER (ORDER BY $ ROWS BETWEEN 3 PRECEDING AND 1 PRECEDING)", "MAX({I}) OVER (ORDER BY @.k GROUPS 1 PRECEDING)",
     "COUNT({S}) OVER (ORDER BY @.n DESC RANGE BETWEEN 5 PRECEDING AND 2 FOLLOWING)",
     "LAST_VALUE(@.x) OVER (PARTITION BY @.k ORDER BY $ ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING)",
+    "{A} OVER (ORDER BY $ ROWS 7 PRECEDING)", "{A} OVER (PARTITION BY @.f ORDER BY $ ROWS BETWEEN 2 FOLLOWING AND 9 FOLLOWING)",
+    "{A} OVER (ORDER BY @.n RANGE BETWEEN 20 PRECEDING AND 3 PRECEDING)", "{A} OVER (ORDER BY @.k DESC GROUPS BETWEEN 1 PRECEDING AND 1 FOLLOWING)",
+    "{A} OVER (ORDER BY $ ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING)",
+];
+#[rustfmt::skip]
+const MOVING: &[&str] = &[
+    "COUNT(*)", "COUNT(@.s)", "SUM(@.n)", "AVG(@.x)", "MIN(@.s)", "MAX(@.x)", "BOOL_AND(@.f)", "VAR_SAMP(@.n)",
+    "SUM(CAST(@.x AS DECIMAL(6, 2))) FILTER (WHERE @.f)", "d:COUNT(DISTINCT @.k)", "d:SUM(DISTINCT @.k)",
 ];
 const RELATIONS: &[&str] = &["a", "b", "t", "w"];
 const WITH: &str =
@@ -164,6 +172,7 @@ impl Generator {
                 INTEGERS,
             ),
             'D' => (&["@.x", "@.x", "CAST(2.5E0 AS FLOAT8)"], DOUBLES),
+            'A' => (MOVING, MOVING),
             'R' => (RELATIONS, RELATIONS),
             'T' => (
                 &["(TIMESTAMP '2024-01-31 10:30:00' + @.n * INTERVAL '31 hours')"],
@@ -193,6 +202,11 @@ impl Generator {
                 "@.x = #.n",
                 "@.k = #.k AND #.s = @.s",
                 "d:@.n > #.n + 80",
+                "d:#.n BETWEEN @.n AND @.n + 2",
+                "d:@.x > #.n - 1 AND @.x <= #.n",
+                "d:@.n BETWEEN #.n - 1 AND #.k AND @.k > 6",
+                "@.k = #.k AND #.n ~ @.n",
+                "@.k = #.k AND #.s >= @.s AND #.s < 'b'",
             ];
             let on = self.fill(&equalities, 0).replace('#', &alias);
             self.relations.push(alias.clone());

@@ -192,6 +192,30 @@ fn distinct_values_are_counted_exactly_and_a_histogram_has_them_all() {
 }
 
 #[test]
+fn large_aggregates_keep_each_value_through_kills() {
+    for seed in 0..3 {
+        let mut site = site(seed, 3);
+        let lists = "ARRAY_LENGTH(COLLECT_LIST(n)) AS l, ARRAY_SORT(COLLECT_SET(n % 90)) AS u,
+            HISTOGRAM(CAST(n % 40 AS STRING))['7'] AS h, COUNT(DISTINCT n % 500) AS d";
+        let select = format!("SELECT k, {lists} FROM s GROUP BY k");
+        site.run(&format!("CREATE TABLE kept AS {select}"));
+        for _ in 0..4 {
+            write_shuffled(&mut site, 300);
+            let pause = site.rng.below(200) as i64;
+            site.pass(pause);
+            site.kill(0, false);
+            site.start(0);
+        }
+        let cells = "k, l, ARRAY_LENGTH(u), u[3], h, d";
+        until_equal(
+            &mut site,
+            &format!("SELECT {cells} FROM kept"),
+            &format!("SELECT {cells} FROM ({select}) AS once"),
+        );
+    }
+}
+
+#[test]
 fn a_double_that_leaves_a_table_leaves_no_trace_in_its_aggregates() {
     let mut site = site(1, 1);
     site.run(

@@ -1,0 +1,1 @@
+"""`cargo xtask bench --wide`: each feature through each interface, at two sizes."""
