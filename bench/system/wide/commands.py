@@ -58,16 +58,19 @@ def writing(cluster: Cluster) -> Iterator[Job]:
     def produce(form: str, size: int) -> Cost:
         return cluster.loads[cluster.topic(size, form)]
 
-    def imported(file: str, form: str, size: int) -> Cost:
-        path = str(cluster.file(size, file))
-        return cluster.with_schemas("import", path, "--topic", cluster.name(), "--format", form)
+    def imported(form: str, *options: str) -> Callable[[int], Cost]:
+        def cost(size: int) -> Cost:
+            file = str(cluster.file(size, form))
+            return cluster.with_schemas("import", file, "--topic", cluster.name(), *options)
+
+        return cost
 
     peer = Job("kcat", "", lambda size: kcat(cluster, "-Plt", cluster.name(), str(cluster.file(size))))
     yield (plain := Job("`produce`", "command", functools.partial(produce, "JSON"), peer))
     yield from in_formats("`produce`", "command", produce, plain)
-    yield Job("`import` of CSV", "command", functools.partial(imported, "csv", "json"), plain, 3)
-    yield Job("`import` of CSV as Avro", "command", functools.partial(imported, "csv", "avro"), plain)
-    yield Job("`import` of JSON", "command", functools.partial(imported, "json", "json"), plain)
+    yield Job("`import` of CSV", "command", imported("csv"), plain, 3)
+    yield Job("`import` of CSV as Avro", "command", imported("csv", "--format", "avro"), plain)
+    yield Job("`import` of JSON", "command", imported("json"), plain)
 
 
 def reading(cluster: Cluster) -> Iterator[Job]:
@@ -112,7 +115,8 @@ def querying(cluster: Cluster) -> Iterator[Job]:
         yield job
     for name, query in (QUERIES | UNMARKED_QUERIES).items():
         peer = duckdb(cluster, query)
-        yield Job(name, "`ottla sql`", functools.partial(checked, query, peer), peer, 1.5 * (name in QUERIES))
+        cost = functools.partial(checked, query, peer)
+        yield Job(name, "`ottla sql`", cost, peer, 1.5 * (name in QUERIES), 100_000)
 
 
 def commit(address: str, groups: list[str], partitions: int) -> None:
@@ -156,7 +160,7 @@ def listing(cluster: Cluster) -> Iterator[Job]:
         def costs(size: int) -> list[Cost]:
             with folder() as place:
                 authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-                node = broker(place, 1, authorizer, "super.users=User:ANONYMOUS", "ottla.log.sync=none")
+                node = broker(place, 1, authorizer, "super.users=User:ANONYMOUS", "offsets.topic.num.partitions=50")
                 node.tool(f"topics --create --topic wide --partitions {COMMITTED_PARTITIONS}")
                 fill(node.broker, size)
                 commands = ([OTTLA, *line.split(), "--bootstrap-server", node.broker] for line in lines)
@@ -167,7 +171,7 @@ def listing(cluster: Cluster) -> Iterator[Job]:
     def commits(address: str, size: int) -> None:
         commit(address, ["mine"], 3)
         commit(
-            address, [f"other{at % 5}" for at in range(size // COMMITTED_PARTITIONS)], COMMITTED_PARTITIONS
+            address, [f"other{at % 500}" for at in range(size // COMMITTED_PARTITIONS)], COMMITTED_PARTITIONS
         )
 
     def groups(address: str, size: int) -> None:

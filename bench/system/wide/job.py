@@ -28,7 +28,7 @@ class Job:
     cost: Callable[[int], Cost]
     baseline: "Job | None" = None
     mark: float = 0
-    size: int = 100_000
+    size: int = 50_000
     unit: str = "rows"
 
     def __post_init__(self) -> None:

@@ -102,6 +102,8 @@ pub struct ConsumerOptions {
     /// Whether a fetch waits longer than `fetch.max.wait.ms` at a broker that has had no records
     /// for a while. The first record ends that wait, so nothing comes later for it.
     pub waits_longer_when_idle: bool,
+    /// Whether a classic member then also sends only four heartbeats in a session's timeout.
+    pub rests_when_idle: bool,
 }
 
 impl Default for ConsumerOptions {
@@ -110,6 +112,7 @@ impl Default for ConsumerOptions {
             buffered_records_max: 10_000,
             coordinator_backoff_ms: 0,
             waits_longer_when_idle: false,
+            rests_when_idle: false,
         }
     }
 }
@@ -642,7 +645,9 @@ impl Consumer {
             return self.go_on_closing(at);
         }
         self.report_topic_errors();
+        let is_resting = self.options.rests_when_idle && self.is_long_idle(at);
         if let Some(membership) = &mut self.membership {
+            membership.is_resting = is_resting;
             membership.tick(at, &mut self.session);
             for event in membership.take_events() {
                 self.handle_membership_event(at, event);

@@ -140,6 +140,8 @@ pub struct Membership {
     needs_join: bool,
     /// Whether joining waits until the consumer has committed.
     is_held: bool,
+    /// Whether heartbeats are as rare as the session allows, because no records come.
+    pub(crate) is_resting: bool,
     /// The partition counts behind the assignment, if this member is the leader.
     shared: Option<AssignmentSnapshot>,
     coordinator: Option<Target>,
@@ -167,6 +169,7 @@ impl Membership {
             config,
             topics,
             joined_topics: Vec::new(),
+            is_resting: false,
             owned: Vec::new(),
             state: State::Idle {
                 not_before: Instant(0),
@@ -558,7 +561,9 @@ impl Membership {
             ..
         } = &mut self.state
         {
-            *next_heartbeat = now.plus_ms(self.config.heartbeat_interval_ms);
+            let resting_ms = i64::from(self.config.session_timeout_ms) / 4;
+            let least_ms = if self.is_resting { resting_ms } else { 0 };
+            *next_heartbeat = now.plus_ms(self.config.heartbeat_interval_ms.max(least_ms));
             *heartbeat = sent;
         }
     }

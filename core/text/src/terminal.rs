@@ -10,7 +10,10 @@ pub fn escape(text: &str) -> Cow<'_, str> {
         letter.is_control() && letter != '\t'
             || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
-    if !text.contains(is_obeyed) {
+    // Without an early end the first test takes many bytes at once. These begin all such letters.
+    let is_suspect = |byte: u8| byte < b' ' || matches!(byte, 0x7f | 0xc2 | 0xe2);
+    let has_suspects = text.bytes().fold(false, |any, byte| any | is_suspect(byte));
+    if !has_suspects || !text.contains(is_obeyed) {
         return text.into();
     }
 
@@ -43,6 +46,12 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_letter_that_a_terminal_obeys_is_escaped() {
+        let escaped = ('\0'..='\u{3000}').filter(|it| escape(&it.to_string()) != it.to_string());
+        assert_eq!(escaped.count(), 31 + 33 + 7 + 4);
+    }
 
     #[test]
     fn a_word_for_a_shell_runs_nothing() {

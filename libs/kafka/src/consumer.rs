@@ -119,6 +119,7 @@ impl Consumer {
             buffered_records_max: usize::MAX,
             coordinator_backoff_ms: settings.session.retry_backoff_ms.max(1),
             waits_longer_when_idle: true,
+            rests_when_idle: false,
         };
 
         let has_group = settings.membership.is_some();

@@ -183,6 +183,13 @@ pub(crate) struct Column {
     pub(crate) notes: Vec<String>,
 }
 
+/// The number of rows from `--resume` on, and the size of the longest row.
+#[derive(Default)]
+pub(crate) struct RowCount {
+    pub(crate) sent: u64,
+    pub(crate) bytes_max: usize,
+}
+
 impl Column {
     /// Returns the name of the type inferred for the column, such as `integer`, `timestamp` or
     /// `text`.
@@ -247,7 +254,11 @@ impl Column {
 
 /// Infers the type of each column from all rows, and returns the columns that have a name or a
 /// value.
-pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<Vec<Column>> {
+pub(crate) fn infer(
+    input: &Input,
+    table: &Table,
+    options: &Options,
+) -> Result<(Vec<Column>, RowCount)> {
     let names = table.unique_column_names();
     let verbatim = options
         .texts
@@ -277,12 +288,15 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
     let mut all = Vec::from_iter((0..names.len()).map(observations));
     let mut first_line = None;
     let mut last_row = None;
+    let mut count = RowCount::default();
     for row in table.rows(input, options, "Finding the types")? {
         let row = row?;
         for (index, observations) in all.iter_mut().enumerate() {
             observations.observe(row.line, row.fields.get(index).unwrap_or_default(), options);
         }
         first_line.get_or_insert(row.line);
+        count.sent += u64::from(row.line >= options.resume);
+        count.bytes_max = count.bytes_max.max(row.fields.as_slice().len());
         last_row = Some(row);
     }
 
@@ -353,7 +367,7 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
             notes,
         });
     }
-    Ok(columns)
+    Ok((columns, count))
 }
 
 /// Returns the index of the column `name`, preferring an exact match to one that ignores case.

@@ -1,6 +1,6 @@
 //! A file of either format as records.
 
-use crate::columns::{self, Column};
+use crate::columns::{self, Column, RowCount};
 use crate::input::Input;
 use crate::json::Framing;
 use crate::options::{Format, Options};
@@ -24,6 +24,8 @@ pub(crate) struct FileStatistics {
     pub(crate) records: u64,
     /// The bytes of the largest record's key and value, and its line.
     pub(crate) largest: (usize, u64),
+    /// Whether `largest` is only an upper bound, without a line.
+    pub(crate) is_bound: bool,
     pub(crate) has_keys: bool,
 }
 
@@ -41,6 +43,7 @@ enum Layout {
         columns: Vec<Column>,
         /// The places of the key's columns in `columns`.
         key_columns: Vec<usize>,
+        rows: RowCount,
     },
     Json(Framing, Vec<Field>),
 }
@@ -61,7 +64,7 @@ impl<'a> Document<'a> {
         }
 
         let table = Table::detect(&input, options)?;
-        let columns = columns::infer(&input, &table, options)?;
+        let (columns, rows) = columns::infer(&input, &table, options)?;
         let names = Vec::from_iter(columns.iter().map(|column| column.name.clone()));
         let key_columns = options
             .keys
@@ -75,6 +78,7 @@ impl<'a> Document<'a> {
                 table,
                 columns,
                 key_columns,
+                rows,
             },
         })
     }
@@ -103,6 +107,35 @@ impl<'a> Document<'a> {
             Layout::Csv { .. } => self.input.line_error(line, sentence),
             Layout::Json(framing, _) => framing.error(&self.input, line, sentence),
         }
+    }
+
+    /// Returns the statistics of a CSV file without reading it again. Finding its types has shown
+    /// that each value converts. Returns `None` if a record may be refused all the same.
+    pub(crate) fn estimate(&self) -> Option<FileStatistics> {
+        /// JSON's escapes have six bytes.
+        const GROWTH_MAX: usize = 6;
+        /// No date or number gains more bytes.
+        const SPARE_BYTES: usize = 64;
+        let Layout::Csv {
+            columns,
+            key_columns,
+            rows,
+            ..
+        } = &self.layout
+        else {
+            return None;
+        };
+
+        let names = columns.iter().map(|it| it.member_start.len() + SPARE_BYTES);
+        let value_bytes = GROWTH_MAX * rows.bytes_max + names.sum::<usize>();
+        let has_all_keys = key_columns.iter().all(|at| columns[*at].empty == 0);
+        (has_all_keys && rows.sent > 0).then_some(FileStatistics {
+            records: rows.sent,
+            // A key is no larger than its value.
+            largest: (2 * value_bytes, 0),
+            is_bound: true,
+            has_keys: !key_columns.is_empty(),
+        })
     }
 
     /// Does a dry run of the import, converting every record without sending it. Returns the number
@@ -154,6 +187,7 @@ impl<'a> Document<'a> {
                 table,
                 columns,
                 key_columns,
+                ..
             } => Box::new(table.rows(input, options, activity)?.map(|row| {
                 let row = row?;
                 self.record(&row, columns, key_columns)

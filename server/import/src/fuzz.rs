@@ -32,7 +32,12 @@ pub(crate) fn read(bytes: &[u8], options: &[&str]) -> Result<(Vec<Record>, Strin
     );
     let options: Options = ottla_service::options::parse("import", &arguments)?;
     let document = Document::read(Input::of_bytes(bytes, &options)?, &options)?;
-    document.check()?;
+    let contents = document.check();
+    if let Some(estimate) = document.estimate() {
+        let contents = contents.as_ref().expect("an estimate stands for the check");
+        assert!(estimate.records == contents.records && estimate.largest.0 >= contents.largest.0);
+    }
+    contents?;
 
     let schema = options
         .wants_avro()

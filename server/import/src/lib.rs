@@ -1,7 +1,8 @@
 //! `ottla import`: sends a file of CSV or JSON to a topic, as JSON records or in a schema.
 //!
 //! The file is read several times: for its encoding, for the types of its columns, to check each
-//! record, and to send them. So every fault of the file is found before the first record leaves.
+//! record unless the types settle that, and to send them.
+//! So every fault of the file is found before the first record leaves.
 
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
@@ -52,7 +53,8 @@ pub fn run(arguments: &[String], find_schemas: Option<FindSchemas>) -> Result<()
 
     let keys = send::client_properties(&options)?;
     let mut document = Document::read(Input::open(&options)?, &options)?;
-    let mut contents = document.check()?;
+    let estimate = document.estimate().filter(send::fits_by_default);
+    let mut contents = estimate.map_or_else(|| document.check(), Ok)?;
     let topic = match options.topic.as_deref() {
         Some(topic) if !options.dry_run => topic,
         _ => return preview(&document, &options),
@@ -65,7 +67,7 @@ pub fn run(arguments: &[String], find_schemas: Option<FindSchemas>) -> Result<()
     // A closed pipe must not end the import halfway.
     _ = write!(io::stdout(), "{}", document.summary().with_schema(schema));
     if let Some(encoder) = &encoder {
-        contents.largest = encoder.check(&document)?;
+        (contents.largest, contents.is_bound) = (encoder.check(&document)?, false);
     }
 
     let config = Config::from_keys(&keys);

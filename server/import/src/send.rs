@@ -114,7 +114,6 @@ async fn prepare_topic(
     };
     let admin = Admin::new(config).map_err(|error| error.to_string())?;
     let bytes = contents.largest.0 + BATCH_OVERHEAD_BYTES;
-    let line = contents.largest.1;
 
     match admin.describe_topic(topic).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -162,13 +161,28 @@ async fn prepare_topic(
         ));
     }
 
-    match setting("max.message.bytes").and_then(|limit| limit.parse::<usize>().ok()) {
-        Some(limit) if bytes > limit => Err(document.record_error(
-            line,
-            format_args!("the record needs {bytes} bytes. Raise max.message.bytes of the topic {topic}, which is {limit}."),
-        )),
-        _ => Ok(bytes),
+    let limit = setting("max.message.bytes").and_then(|limit| limit.parse().ok());
+    let Some(limit) = limit.filter(|limit| bytes > *limit) else {
+        return Ok(bytes);
+    };
+    let (bytes, line) = if contents.is_bound {
+        document.check()?.largest
+    } else {
+        contents.largest
+    };
+    let bytes = bytes + BATCH_OVERHEAD_BYTES;
+    if bytes <= limit {
+        return Ok(bytes);
     }
+    Err(document.record_error(
+        line,
+        format_args!("the record needs {bytes} bytes. Raise max.message.bytes of the topic {topic}, which is {limit}."),
+    ))
+}
+
+/// Tells whether a topic without a `max.message.bytes` of its own takes the largest record.
+pub(crate) fn fits_by_default(contents: &FileStatistics) -> bool {
+    contents.largest.0 + BATCH_OVERHEAD_BYTES <= MESSAGE_BYTES_DEFAULT
 }
 
 /// Tells whether any of the topic's `partitions` has a record.

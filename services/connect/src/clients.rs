@@ -361,6 +361,7 @@ impl ClientSettings {
         let options = ConsumerOptions {
             coordinator_backoff_ms: config.session.retry_backoff_ms,
             waits_longer_when_idle: true,
+            rests_when_idle: self.0.get("heartbeat.interval.ms").is_none(),
             ..Default::default()
         };
         let mut consumer = Consumer::subscribe(config, topics).with_options(options);

@@ -75,6 +75,8 @@ impl Cell {
             };
         } else if let Value::String(text) = value {
             return Self::Text(String::from(&**text));
+        } else if let Value::Int64(number) = value {
+            return Self::Number(number.to_string());
         }
 
         let mut writer = Writer::text();
@@ -333,12 +335,13 @@ impl<W: Write> Printer<W> {
             },
             ..csv::Dialect::USUAL
         };
+        let bytes = cells.iter().map(|cell| cell.text().len() + 3).sum();
         let cells = cells.iter().map(|cell| match cell {
             Cell::Null => csv::Cell::Null,
             Cell::Text(text) => csv::Cell::Text(text),
             Cell::Number(text) | Cell::Json(text) => csv::Cell::Exact(text),
         });
-        let mut line = String::new();
+        let mut line = String::with_capacity(bytes);
         dialect.write_row(&mut line, cells);
 
         if self.medium == Medium::Terminal {

@@ -204,23 +204,22 @@ pub(crate) fn are_alike_by_standard(left: &Value, right: &Value) -> bool {
 
 /// Compares two values by the standard SQL rules. This is like [`order`], except that strings with
 /// ISO times compare as instants.
+#[inline]
 pub(crate) fn standard_order(left: &Value, right: &Value) -> Ordering {
-    let (Value::String(a), Value::String(b)) = (left, right) else {
-        return order(left, right);
-    };
+    match (left, right) {
+        (Value::Int64(a), Value::Int64(b)) => a.cmp(b),
+        (Value::String(a), Value::String(b)) => text_order(a, b),
+        _ => order(left, right),
+    }
+}
 
+fn text_order(a: &str, b: &str) -> Ordering {
     // Beside other text an instant counts as its text in UTC, which keeps the order total.
-    let key = |ns: Option<i128>, own: &Value| {
-        ns.map_or_else(
-            || own.clone(),
-            |ns| Exact::Timestamp { ns, is_local: true }.into_plain(),
-        )
-    };
     let in_calendar = |text| parse_instant(text).filter(|ns| FOUR_DIGIT_YEARS.contains(ns));
     match (in_calendar(a), in_calendar(b)) {
         (Some(a), Some(b)) => a.cmp(&b),
         (None, None) => a.cmp(b),
-        (a, b) => order(&key(a, left), &key(b, right)),
+        _ => sortable_text(a).cmp(&sortable_text(b)),
     }
 }
 

@@ -32,6 +32,12 @@ impl Consumer {
         }
     }
 
+    /// Tells whether no leader has had records for longer than any fetch waits.
+    pub(super) fn is_long_idle(&self, now: Instant) -> bool {
+        let latest = self.idle_leaders.values().map(|idle| idle.since).max();
+        self.fetching.is_empty() && latest.is_some_and(|since| now.ms_since(since) > WAIT_MS_MAX)
+    }
+
     /// Returns the wait of the next fetch from `leader`, if it is longer than `fetch.max.wait.ms`.
     pub(super) fn idle_wait_ms(&self, now: Instant, leader: i32) -> Option<i32> {
         let quiet_ms = now.ms_since(self.idle_leaders.get(&leader)?.since);

@@ -36,6 +36,9 @@ use crate::task::{Output, Queue, Task};
 pub(super) const PENDING_BYTES_MAX: usize = 32 << 20;
 /// An idle thread commits after this time, since a group's offsets expire by their last commit.
 const IDLE_COMMIT_MS: u64 = 3_600_000;
+/// In a backlog, the work between two commits may last so many times as long as the first.
+const PAUSE_PER_COMMIT: i64 = 8;
+const STRETCHED_PAUSE_MS_MAX: i64 = 2_000;
 
 /// The step that a thread's commit has reached.
 #[derive(Clone)]
@@ -111,6 +114,7 @@ impl StreamThread {
 
         let is_due = self.is_commit_urgent() || self.next_commit <= self.now.monotonic;
         if self.commit.is_idle() && is_due && self.is_dirty() {
+            self.commit_began_at = self.now.monotonic;
             self.send_task_output(true)?;
             self.commit = if self.plan.settings.is_exactly_once {
                 self.send_transaction()
@@ -120,6 +124,21 @@ impl StreamThread {
             self.advance_commit()?;
         }
         Ok(())
+    }
+
+    /// Returns the time until the next commit. A thread that commits whenever it has caught up
+    /// waits for it only in a backlog. Large aggregates would then be written over and over.
+    fn commit_pause_ms(&self) -> i64 {
+        let settings = &self.plan.settings;
+        let took_ms = self.now.monotonic.ms_since(self.commit_began_at);
+        let pause_ms_max =
+            STRETCHED_PAUSE_MS_MAX.min(i64::from(settings.transaction_timeout_ms) / 4);
+        let stretched_ms = (PAUSE_PER_COMMIT * took_ms).min(pause_ms_max);
+        if settings.commits_when_caught_up {
+            settings.commit_interval_ms.max(stretched_ms)
+        } else {
+            settings.commit_interval_ms
+        }
     }
 
     /// Tells whether a commit should not wait for `commit.interval.ms`.
@@ -316,7 +335,7 @@ impl StreamThread {
         self.writer.is_dirty = false;
         self.committed_at = now;
         self.committed_wall = self.now.wall;
-        self.next_commit = now.plus_ms(self.plan.settings.commit_interval_ms);
+        self.next_commit = now.plus_ms(self.commit_pause_ms());
 
         if self.next_purge <= now {
             self.next_purge = now.plus_ms(self.plan.settings.purge_interval_ms);

@@ -87,6 +87,7 @@ pub struct StreamThread {
     offsets_topic: OffsetsTopic,
     tasks: BTreeMap<TaskId, AssignedTask>,
     commit: Commit,
+    commit_began_at: Instant,
     committed_at: Instant,
     /// The wall-clock time of the last commit.
     committed_wall: i64,
@@ -158,6 +159,7 @@ impl StreamThread {
                 offsets_topic: OffsetsTopic::default(),
                 tasks: BTreeMap::new(),
                 commit: Commit::Idle,
+                commit_began_at: Instant(0),
                 committed_at: Instant(0),
                 committed_wall: 0,
                 next_commit: Instant(0),

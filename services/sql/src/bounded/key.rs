@@ -97,6 +97,30 @@ impl SortKey {
         }
     }
 
+    /// Returns a number that is less for an earlier value of this key, unless it is the same.
+    fn prefix(self, value: &Value) -> u128 {
+        let ascending = match value {
+            Value::Null if self.nulls_first => return 0,
+            Value::Null => return u128::MAX,
+            Value::Int64(number) | Value::Timestamp(number) => number.abs_diff(i64::MIN).into(),
+            Value::String(text) => {
+                let text = values::sortable_text(text);
+                let mut bytes = [0; 16];
+                bytes
+                    .iter_mut()
+                    .zip(text.bytes())
+                    .for_each(|(to, byte)| *to = byte);
+                u128::from_be_bytes(bytes)
+            }
+            _ => 0,
+        };
+        if self.descending {
+            !ascending
+        } else {
+            ascending
+        }
+    }
+
     /// Compares two values of this `ORDER BY` key, honouring its direction and its placement of
     /// NULLs.
     pub(crate) fn compare(self, left: &Value, right: &Value) -> Ordering {
@@ -110,6 +134,16 @@ impl SortKey {
         } else {
             values::standard_order(left, right)
         }
+    }
+}
+
+/// Sorts rows by the keys, and keeps the order of equal ones.
+pub(super) fn sort(keys: &[SortKey], rows: &mut [Vec<Value>]) {
+    // Comparing rows fetches them from memory, so most of the order is found without them.
+    let prefix = |row: &Vec<Value>| keys.first().map(|key| key.prefix(&row[key.column]));
+    rows.sort_by_cached_key(prefix);
+    for run in rows.chunk_by_mut(|a, b| prefix(a) == prefix(b)) {
+        run.sort_by(|a, b| compare(keys, a, b));
     }
 }
 

@@ -159,7 +159,7 @@ impl Conversion {
             return Ok(());
         };
 
-        row.resize(*width, Value::Null);
+        row.resize_with(*width, Value::default);
         for (field, value) in fields.iter().zip(values) {
             if let Some((name, position, conversion)) = field {
                 row[*position] = conversion

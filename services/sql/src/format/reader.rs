@@ -342,7 +342,7 @@ impl RowReader {
         reading: &mut Reading,
     ) -> Option<()> {
         if row.len() < self.value.width {
-            row.resize(self.value.width, Value::Null);
+            row.resize_with(self.value.width, Value::default);
         }
 
         self.of_fields()?

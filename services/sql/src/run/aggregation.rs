@@ -386,7 +386,7 @@ impl SharedAggregation {
 
         let mut row = Vec::with_capacity(aggregation.grouping.scope.columns().len());
         row.extend_from_slice(&key.values);
-        row.resize(aggregation.grouping.keys.len(), Value::Null);
+        row.resize_with(aggregation.grouping.keys.len(), Value::default);
         let states = states.padded(self.aggregates().len());
         for (aggregate, state) in self.aggregates().iter().zip(&states) {
             let result = aggregate.result(state);

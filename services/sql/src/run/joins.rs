@@ -106,7 +106,7 @@ fn joiner(
         let mut values = Vec::with_capacity(ends[1] + 1);
         for (row, end) in [left, right].into_iter().zip(ends) {
             values.extend_from_slice(row.and_then(|row| row.0.as_deref()).unwrap_or_default());
-            values.resize(end, Value::Null);
+            values.resize_with(end, Value::default);
         }
         evaluator.widen(&mut values);
 

@@ -86,7 +86,7 @@ impl Row {
     /// columns if an earlier version of the query wrote it.
     pub(crate) fn padded(self, width: usize) -> Vec<Value> {
         let mut values = self.0.unwrap_or_default();
-        values.resize(width, Value::Null);
+        values.resize_with(width, Value::default);
         values
     }
 }

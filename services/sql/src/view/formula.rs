@@ -127,7 +127,7 @@ impl Evaluator {
             Place::Slot(index) => (&mut self.context.outer, index),
         };
         if values.len() <= index {
-            values.resize(index + 1, Value::Null);
+            values.resize_with(index + 1, Value::default);
         }
         &mut values[index]
     }

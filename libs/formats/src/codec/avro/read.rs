@@ -43,12 +43,14 @@ pub(in crate::codec) fn decode_fields(
     };
 
     values.clear();
-    for ((field, own), is_wanted) in fields.iter().zip(schema.fields()).zip(wanted) {
-        values.push(if *is_wanted {
-            reading.value(field.schema, Some(own.schema()), 1).ok()?
+    values.resize_with(schema.fields().len().min(wanted.len()), Value::default);
+    let places = schema.fields().iter().zip(wanted).zip(&mut *values);
+    for (field, ((own, is_wanted), value)) in fields.iter().zip(places) {
+        if *is_wanted {
+            *value = reading.value(field.schema, Some(own.schema()), 1).ok()?;
         } else {
-            reading.skip(field.schema, 1).map(|()| Value::Null)?
-        });
+            reading.skip(field.schema, 1)?;
+        }
     }
     (values.len() == fields.len()).then_some(())
 }

@@ -67,8 +67,8 @@ pub(in crate::codec) fn from_json(
             message.full_name()
         ))
     };
-    let parsed = DynamicMessage::deserialize(message.clone(), with_whole_numbers(json).to_serde())
-        .map_err(invalid)?;
+    let parsed =
+        DynamicMessage::deserialize(message.clone(), with_whole_numbers(json)).map_err(invalid)?;
     if let Some(field) = missing_field(&parsed) {
         return Err(DataError::new(format_args!(
             "the required field {field} is missing"
@@ -77,21 +77,26 @@ pub(in crate::codec) fn from_json(
     parsed.encode(out).map_err(DataError::new)
 }
 
-/// Rewrites large whole numbers such as `9007199254740993.0` as JSON integers, since parsing them
-/// as doubles would round them.
-fn with_whole_numbers(json: &Json) -> Json {
+/// Converts JSON for the library. Large whole numbers such as `9007199254740993.0` become integers,
+/// since parsing them as doubles would round them.
+fn with_whole_numbers(json: &Json) -> serde_json::Value {
+    const EXACT_MAX: u64 = 1 << 53;
     match json {
-        Json::Array(items) => Json::array(items.iter().map(with_whole_numbers)),
-        Json::Object(fields) => Json::object(
-            fields
-                .iter()
-                .map(|(name, value)| (name.as_str(), with_whole_numbers(value))),
-        ),
-        _ => json
-            .as_number()
-            .and_then(|number| crate::decimal::to_i64(&number.to_decimal()?))
-            .filter(|integer| integer.unsigned_abs() > 1 << 53)
-            .map_or_else(|| json.clone(), Json::from),
+        Json::Array(items) => items.iter().map(with_whole_numbers).collect(),
+        Json::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), with_whole_numbers(value)))
+            .collect(),
+        Json::Number(number)
+            if !number.is_integer() && number.to_f64().abs() >= EXACT_MAX as f64 =>
+        {
+            let integer = number
+                .to_decimal()
+                .as_ref()
+                .and_then(crate::decimal::to_i64);
+            integer.map_or_else(|| json.to_serde(), Into::into)
+        }
+        _ => json.to_serde(),
     }
 }
 
@@ -102,12 +107,19 @@ fn missing_field(message: &DynamicMessage) -> Option<String> {
         .fields()
         .find(|field| field.is_required() && !message.has_field(field));
     own.map(|field| field.full_name().to_owned()).or_else(|| {
-        message.fields().find_map(|(_, value)| {
+        let descriptor = message.descriptor();
+        let mut nested = descriptor
+            .fields()
+            .filter(|it| it.kind().as_message().is_some());
+        nested.find_map(|field| {
+            let value = message
+                .has_field(&field)
+                .then(|| message.get_field(&field))?;
             let items = value.as_list().into_iter().flatten();
             let entries = value.as_map().into_iter().flat_map(|map| map.values());
             items
                 .chain(entries)
-                .chain([value])
+                .chain([&*value])
                 .find_map(|value| missing_field(value.as_message()?))
         })
     })

@@ -149,7 +149,7 @@ impl Plan {
         let is_wanted = |position: &usize| wanted.is_none_or(|wanted| wanted[*position]);
         decoder.budget.spend(self.fields.len()).ok()?;
         values.clear();
-        values.resize(self.fields.len(), Value::Null);
+        values.resize_with(self.fields.len(), Value::default);
 
         let mut reflected = Vec::new();
         while !rest.is_empty() {

@@ -293,7 +293,7 @@ impl Operator for HashAggregate {
 
         if self.input.take().is_some() {
             // A set without keys has one group, even if the input is empty.
-            self.key.0.resize(self.rule.keys.len(), Value::Null);
+            self.key.0.resize_with(self.rule.keys.len(), Value::default);
             for set in 0..self.rule.sets.len() {
                 if !self.rule.sets[set].contains(&true) {
                     self.group(set)?;

@@ -200,7 +200,7 @@ impl Operator for Widen {
 
     fn next(&mut self, row: &mut Vec<Value>, run: &mut ExecutionContext<'_>) -> NextResult {
         let mut own = Vec::new();
-        row.resize(self.width, Value::Null);
+        row.resize_with(self.width, Value::default);
         let has_row = self.input.next(&mut own, run)?;
         row[self.start..]
             .iter_mut()

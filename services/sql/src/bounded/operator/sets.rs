@@ -6,7 +6,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::Step;
-use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::key::{Key, SortKey, compare, sort};
 use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::MemoryReservation;
 use crate::view::Relation;
@@ -82,9 +82,13 @@ impl Sort {
 
     /// Sorts the buffered rows, and keeps only as many as the query's limit needs.
     fn sort_and_truncate(&mut self) {
-        self.rows
-            .make_contiguous()
-            .sort_by(|a, b| compare(&self.keys, a, b));
+        let rows = self.rows.make_contiguous();
+        if self.is_cut {
+            // Most of them are in order already.
+            rows.sort_by(|a, b| compare(&self.keys, a, b));
+        } else {
+            sort(&self.keys, rows);
+        }
         self.rows
             .drain(self.wanted.min(self.rows.len())..)
             .for_each(|row| self.account.release(&row));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::frame::MovingAggregate;
 use super::{ExecutionContext, NextResult, Operator, Tree};
 use crate::bounded::explain::Step;
-use crate::bounded::key::{SortKey, compare};
+use crate::bounded::key::{SortKey, compare, sort};
 use crate::bounded::lowering::Lowering;
 use crate::bounded::memory::{Memory, MemoryReservation};
 use crate::expression::Context;
@@ -122,7 +122,7 @@ impl Operator for Window {
             return Ok(false);
         };
         self.account.release(&held);
-        row.resize(self.width, Value::Null);
+        row.resize_with(self.width, Value::default);
         row.extend(held.drain(held.len() - self.calls.len()..));
         self.kept
             .iter()
@@ -140,9 +140,10 @@ impl Call {
         account: &mut MemoryReservation,
         run: &mut ExecutionContext<'_>,
     ) -> Result<()> {
-        rows.sort_by(|a, b| {
-            compare(&self.partition, a, b).then_with(|| compare(&self.order, a, b))
-        });
+        let keys = [&self.partition[..], &self.order].concat();
+        if !rows.is_sorted_by(|a, b| compare(&keys, a, b).is_le()) {
+            sort(&keys, rows);
+        }
         for rows in rows.chunk_by_mut(|a, b| compare(&self.partition, a, b).is_eq()) {
             let is_start = |at: &usize| {
                 *at == 0

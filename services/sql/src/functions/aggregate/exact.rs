@@ -51,7 +51,7 @@ impl ExactMoments {
 
 fn add_terms(state: &mut Value, terms: Vec<BigDecimal>, sign: i64) {
     let sums = items_mut(state);
-    sums.resize(sums.len().max(terms.len()), Value::Null);
+    sums.resize_with(sums.len().max(terms.len()), Value::default);
     for (sum, term) in sums.iter_mut().zip(terms) {
         *sum = (values::to_decimal(sum).unwrap_or_default() + term * sign).into();
     }

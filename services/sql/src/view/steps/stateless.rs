@@ -151,7 +151,7 @@ impl Explode {
                 }
             }
             longer.push(Value::Int64(ordinal as i64));
-            longer.resize(width, Value::Null);
+            longer.resize_with(width, Value::default);
             if outlet.router.evaluator.all_hold(conditions, &mut longer) {
                 is_matched = true;
                 outlet.emit(&mut longer, weight)?;
@@ -162,7 +162,7 @@ impl Explode {
             return outlet.router.evaluator.report(weight);
         }
         let mut padded = row.to_vec();
-        padded.resize(width, Value::Null);
+        padded.resize_with(width, Value::default);
         outlet.emit(&mut padded, weight)
     }
 }
