@@ -373,7 +373,7 @@ impl PersistentQueries {
                 slot.has_failed.store(false, Ordering::Relaxed);
             }
             (Event::StateChanged(State::Closing | State::Closed), Some(slot)) => {
-                slot.closing.notify_one()
+                slot.closing.notify_one();
             }
             (event @ (Event::Waiting(_) | Event::RolledBack(_)), _) => {
                 tracing::info!("{id}: {event}");
