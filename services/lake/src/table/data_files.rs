@@ -240,6 +240,8 @@ impl DataFiles {
 
     /// Finishes writing all of the table's open data files.
     pub(super) async fn close_all(&mut self, table: &Table) -> Result {
+        // Only the last one can be removed without moving another.
+        self.open.reverse();
         for index in (0..self.open.len()).rev() {
             self.close(table, index).await?;
         }
