@@ -160,7 +160,9 @@ def listing(cluster: Cluster) -> Iterator[Job]:
         def costs(size: int) -> list[Cost]:
             with folder() as place:
                 authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-                node = broker(place, 1, authorizer, "super.users=User:ANONYMOUS", "offsets.topic.num.partitions=50")
+                node = broker(
+                    place, 1, authorizer, "super.users=User:ANONYMOUS", "offsets.topic.num.partitions=50"
+                )
                 node.tool(f"topics --create --topic wide --partitions {COMMITTED_PARTITIONS}")
                 fill(node.broker, size)
                 commands = ([OTTLA, *line.split(), "--bootstrap-server", node.broker] for line in lines)
