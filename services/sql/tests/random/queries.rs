@@ -23,7 +23,9 @@ const DOUBLES: &[&str] = &[
 ];
 #[rustfmt::skip]
 const DECIMALS: &[&str] = &[
-    "({C} + {C})", "({C} - @.n)", "({C} * 1.5)", "ABS({C})", "COALESCE({C}, 0.125)", "p:({C} / 7)",
+    "({C} + {C})", "({C} - @.n)", "({C} * 1.5)", "ABS({C})", "d:COALESCE({C}, 0.125)",
+    // In PostgreSQL each argument would keep its own scale, which shows in its text.
+    "p:ROUND(COALESCE({C}, 0.125), 3)", "p:({C} / 7)",
     "p:ROUND({C}, 1)", "p:EXTRACT(epoch FROM {T} - {T})",
 ];
 #[rustfmt::skip]
