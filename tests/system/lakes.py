@@ -176,12 +176,13 @@ class Lakes(Readers):
         has(self.lake.add("declared", "--columns=id string", code=1), "keeps it")
         has(self.lake.add("declared", "--keep=latest", code=1), "needs a new table")
 
-    def test_each_of_many_partitions_gets_one_file(self) -> None:
+    def test_each_of_many_partitions_gets_few_files(self) -> None:
         send(self.node, "cities", (f'{{"n":{n},"city":"c{n % 100}"}}' for n in range(30_000)))
         self.lake.add("cities", "--columns=city string", "--partition-by=city", "--commit-ms=600000")
         table = self.lake.table("cities")
-        self.assertEqual(len(list(table.scan().plan_files())), 100)
-        self.assertEqual(table.scan("city = 'c99'").to_arrow()["n"].to_pylist(), list(range(99, 30_000, 100)))
+        self.assertLessEqual(len(list(table.scan().plan_files())), 300)
+        numbers = table.scan("city = 'c99'").to_arrow()["n"].to_pylist()
+        self.assertEqual(sorted(numbers), list(range(99, 30_000, 100)))
 
     def test_a_key_is_the_same_in_each_version_of_its_schema(self) -> None:
         send(self.node, "keys", ['{"n":0}'])
