@@ -39,6 +39,8 @@ const IDLE_COMMIT_MS: u64 = 3_600_000;
 /// In a backlog, the work between two commits may last so many times as long as the first.
 const PAUSE_PER_COMMIT: i64 = 8;
 const STRETCHED_PAUSE_MS_MAX: i64 = 2_000;
+/// With a smaller lag, slow commits are the disk's fault, and a longer pause only delays results.
+const BACKLOG_RECORDS: i64 = 5_000;
 
 /// The step that a thread's commit has reached.
 #[derive(Clone)]
@@ -126,15 +128,17 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Returns the time until the next commit. A thread that commits whenever it has caught up
-    /// waits for it only in a backlog. Large aggregates would then be written over and over.
+    /// Returns the time until the next commit. In a backlog it grows with the cost of the last
+    /// one, or else large aggregates would be written over and over.
     fn commit_pause_ms(&self) -> i64 {
         let settings = &self.plan.settings;
         let took_ms = self.now.monotonic.ms_since(self.commit_began_at);
         let pause_ms_max =
             STRETCHED_PAUSE_MS_MAX.min(i64::from(settings.transaction_timeout_ms) / 4);
         let stretched_ms = (PAUSE_PER_COMMIT * took_ms).min(pause_ms_max);
-        if settings.commits_when_caught_up {
+        let queues = self.running_tasks().flat_map(|task| &task.inputs.queues);
+        let lags = queues.filter_map(|queue| self.consumer.lag(&queue.partition));
+        if settings.commits_when_caught_up && lags.sum::<i64>() > BACKLOG_RECORDS {
             settings.commit_interval_ms.max(stretched_ms)
         } else {
             settings.commit_interval_ms
