@@ -185,6 +185,16 @@ export class Cluster {
   }
 
   /**
+   * Runs a test while a service hangs.
+   * @param {Part} part
+   * @param {() => Promise<void>} test
+   */
+  async frozen(part, test) {
+    this.#services[part].kill("SIGSTOP");
+    await test().finally(() => this.#services[part].kill("SIGCONT"));
+  }
+
+  /**
    * Waits for a server, unless one has refused to start.
    * @param {string} what
    * @param {() => Promise<unknown>} isReady

@@ -8,6 +8,7 @@ import unittest
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
+import psycopg
 import requests
 from capture_harness import Captured, url
 from harness import OTTLA, PATIENCE_S, has, lacks, until
@@ -225,6 +226,13 @@ class Views(Captured):
         send(self.node, "fares", ['{"line": "a", "fare": 0.5}'])
         becomes(lambda: self.in_lake("FARED", "LINE", "TOTAL"), [("a", 10.5), ("b", 1)])
 
+    def refusal(self, statement: str) -> str:
+        try:
+            self.sql.sql(statement)
+        except psycopg.Error as error:
+            return str(error)
+        return ""
+
     def test_a_view_has_the_zone_of_its_session_and_fails_without_its_column(self) -> None:
         source = self.server.database("""
             CREATE TABLE "Sales" (id int PRIMARY KEY, sold timestamptz, pickup time, n int);
@@ -240,7 +248,7 @@ class Views(Captured):
         source.sql('ALTER TABLE "Sales" ADD m int; UPDATE "Sales" SET m = n * 10')
         source.sql('ALTER TABLE "Sales" DROP n; ALTER TABLE "Sales" RENAME m TO n')
         until("the view fails", lambda: "n is gone" in self.sql.ksql("SHOW QUERIES EXTENDED"))
-        until("a reader is told", lambda: "ZONED is out of date" in self.sql.ksql("SELECT * FROM zoned"))
+        until("a reader is refused", lambda: "ZONED is out of date" in self.refusal("SELECT * FROM zoned"))
         self.capture(source.name, "--verify")
         self.sql.sql(create)
         becomes(lambda: self.sql.sql("SELECT * FROM zoned"), [(date(2026, 3, 2), 50)])

@@ -451,8 +451,12 @@ impl ColumnStatistics {
 
             let is_unchanged = result == text;
             let others = respelled.iter().filter(|(_, other)| *other != result);
-            let unchanged_others = unchanged.iter().flatten().filter(|_| !is_unchanged);
-            for other in unchanged_others.chain(others.map(|(other, _)| other)) {
+            let unchanged_others: &[_] = if is_unchanged { &[] } else { &unchanged };
+            for other in unchanged_others
+                .iter()
+                .flatten()
+                .chain(others.map(|(other, _)| other))
+            {
                 let pair = [*other, trial.reading];
                 if self.differences.iter().all(|(known, _)| *known != pair) {
                     self.differences.push((pair, cell()));

@@ -203,7 +203,9 @@ impl<'a> Document<'a> {
         let mut value = Vec::with_capacity(2 * row.fields.as_slice().len() + 24 * columns.len());
         value.push(b'{');
         for (index, column) in columns.iter().enumerate() {
-            value.extend((index > 0).then_some(b','));
+            if index > 0 {
+                value.push(b',');
+            }
             value.extend_from_slice(column.member_start.as_bytes());
             self.write_json(&mut value, column, field(column))?;
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use ottla_auth::Keys;
 
+use crate::columns::Column;
 use crate::document::{Document, Record, json_string, object};
 use crate::options::Options;
 use crate::schemas::{FindSchemas, Lookup, Schemas};
@@ -15,8 +16,8 @@ pub(crate) struct Encoder {
     schemas: Box<dyn Schemas>,
     /// The schema of `--format avro`, if the topic has none yet.
     pub(crate) new_schema: Option<avro::Schema>,
-    /// The values are records of Avro, which restricts the names of their fields.
-    is_avro_record: bool,
+    /// Whether the values may have names or types that their Avro record lacks.
+    needs_rewriting: bool,
     /// The fields that take any JSON value as its text.
     text_fields: BTreeSet<String>,
 }
@@ -73,10 +74,16 @@ impl Encoder {
         if !options.wants_avro() {
             text_fields.clear();
         }
+        let columns = document.columns();
+        let fits = |column: &Column| {
+            avro::field_name(&column.name) == column.name
+                && (column.is_string() || !text_fields.contains(&column.name))
+        };
+        let fits_already = !columns.is_empty() && columns.iter().all(fits);
         Ok(Some(Self {
             schemas,
             new_schema,
-            is_avro_record,
+            needs_rewriting: is_avro_record && !fits_already,
             text_fields,
         }))
     }
@@ -112,7 +119,7 @@ impl Encoder {
             .map(|key| self.schemas.key(key.as_bytes()))
             .transpose()
             .map_err(unfit)?;
-        let value = if self.is_avro_record {
+        let value = if self.needs_rewriting {
             let json = self.for_avro(&record.value).map_err(unfit)?;
             self.schemas
                 .value(json.as_bytes())

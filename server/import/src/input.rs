@@ -308,12 +308,14 @@ impl<R: BufRead> DecodingReader<R> {
             let mut changed = Vec::with_capacity(text.len() + 1);
             let mut start = 0;
             for end in memchr::memchr_iter(b'\r', &text).chain([text.len()]) {
-                let piece = &text[start..end];
-                let rest = piece
-                    .strip_prefix(b"\n")
-                    .filter(|_| start > 0 || follows_return);
-                changed.extend_from_slice(rest.unwrap_or(piece));
-                changed.extend((end < text.len()).then_some(b'\n'));
+                let mut piece = &text[start..end];
+                if start > 0 || follows_return {
+                    piece = piece.strip_prefix(b"\n").unwrap_or(piece);
+                }
+                changed.extend_from_slice(piece);
+                if end < text.len() {
+                    changed.push(b'\n');
+                }
                 start = end + 1;
             }
             text = changed;

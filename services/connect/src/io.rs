@@ -33,6 +33,8 @@ pub(crate) struct Io {
     pub(crate) deadline: Option<Instant>,
     pub(crate) compressors: Compressors,
     owners: BTreeMap<Id, Mailbox>,
+    /// The owners for which something has arrived since they last ran.
+    woken: BTreeSet<Id>,
     clients: BTreeMap<ClientId, Links>,
     next_id: u64,
     next_client: u32,
@@ -48,8 +50,6 @@ pub(crate) struct Mailbox {
     pub(crate) answer: Option<Result<Response, Unreachable>>,
     /// The error message of a failed TLS handshake or login of one of the owner's clients.
     pub(crate) refusal: Option<String>,
-    /// Something has arrived since the owner last ran.
-    has_input: bool,
     has_instance: bool,
     clients: Vec<ClientId>,
 }
@@ -96,6 +96,7 @@ impl Io {
             deadline: Some(Instant(0)),
             compressors: Compressors::default(),
             owners: BTreeMap::new(),
+            woken: BTreeSet::new(),
             clients: BTreeMap::new(),
             next_id: 0,
             next_client: 0,
@@ -142,11 +143,8 @@ impl Io {
     pub(crate) fn new_owner(&mut self) -> Id {
         self.next_id += 1;
         let id = Id(self.next_id);
-        let mailbox = Mailbox {
-            has_input: true,
-            ..Mailbox::default()
-        };
-        self.owners.insert(id, mailbox);
+        self.owners.insert(id, Mailbox::default());
+        self.woken.insert(id);
         id
     }
 
@@ -154,6 +152,7 @@ impl Io {
     /// such as a task. Later messages to it are dropped.
     pub(crate) fn release(&mut self, owner: Id) {
         self.stop_instance(owner);
+        self.woken.remove(&owner);
         if let Some(mail) = self.owners.remove(&owner) {
             for client in mail.clients {
                 self.close(client);
@@ -182,8 +181,8 @@ impl Io {
     /// schedules a tick. Does nothing if that component has been released.
     pub(crate) fn post(&mut self, owner: Id, put: impl FnOnce(&mut Mailbox)) {
         if let Some(mail) = self.mailbox_mut(owner) {
-            mail.has_input = true;
             put(mail);
+            self.woken.insert(owner);
             self.wake();
         }
     }
@@ -191,8 +190,7 @@ impl Io {
     /// Returns and clears the flag that says that something new has arrived in the mailbox of
     /// `owner`, a connector, task or REST request.
     pub(crate) fn take_input_flag(&mut self, owner: Id) -> bool {
-        self.mailbox_mut(owner)
-            .is_some_and(|mail| std::mem::take(&mut mail.has_input))
+        self.woken.remove(&owner)
     }
 
     /// Takes the events that the plugin instance of `owner` has sent since the last call.

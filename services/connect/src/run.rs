@@ -187,7 +187,8 @@ impl Run {
     /// releases its id.
     pub(crate) fn tick(&mut self, scope: &mut RunContext<'_>) -> bool {
         let waits_for_worker = match &self.phase {
-            Phase::Preparing(_) | Phase::Connector(_) => true,
+            Phase::Preparing(_) => true,
+            Phase::Connector(publisher) => publisher.is_behind(scope.stores),
             Phase::Source(source) => source.is_saving(),
             Phase::ExactlyOnce(_) | Phase::Sink(_) => false,
         };

@@ -376,6 +376,13 @@ export const gate = {
 
 /** @type {Tests} */
 export const deep = {
+  async "a search ends although the registry hangs"(visitor, cluster) {
+    await cluster.frozen("registry", async () => {
+      await visitor.open("topic", { name: "typed", in: "field", q: "to.name = 서울" });
+      await visitor.sees(/4 records could not be decoded, and may match too/);
+    });
+  },
+
   async "a tiered topic shows its local and remote bytes, and its oldest record"(visitor, cluster) {
     const settings = ["remote.storage.enable=true", "segment.bytes=1048576", "local.retention.bytes=1"];
     await cluster.tool(`kafka-topics --create --topic tiered --partitions 1 --config ${settings.join(" --config ")}`);

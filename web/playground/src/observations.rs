@@ -206,12 +206,15 @@ impl Observations {
 
         let records = last_offset - base_offset + 1;
         let mut held = producers(world).flat_map(Producer::held_batches);
-        let is_full = held.any(|batch| {
+        let is_held_full = held.any(|batch| {
             (batch.topic, batch.partition) == (&partition.topic, partition.partition)
                 && batch.is_in_flight
                 && batch.is_full
                 && i64::from(batch.builder.records_count()) == records
         });
+        let is_full = is_held_full
+            || producers(world)
+                .any(|producer| producer.was_last_unacknowledged_batch_full(partition));
         keep(
             &mut self.batches,
             AppendedBatch {

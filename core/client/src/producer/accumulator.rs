@@ -103,6 +103,16 @@ impl Producer {
         held
     }
 
+    /// Tells whether the last batch that was sent to a partition with `acks=0` was full. Such a
+    /// batch is no longer held when it arrives.
+    pub fn was_last_unacknowledged_batch_full(&self, place: &TopicPartition) -> bool {
+        self.config.acks == 0
+            && self
+                .queues
+                .get(place)
+                .is_some_and(|queue| queue.was_last_full)
+    }
+
     /// Tells whether `buffer.memory` has room for a record. An empty buffer has room for any.
     pub fn has_room_for(&self, record: BorrowedRecord<'_>) -> bool {
         self.fits(self.buffered_bytes(), memory_of(record))

@@ -84,6 +84,8 @@ pub(super) struct PartitionQueue {
     /// The count of batches in flight, and the leader that has them.
     pub in_flight: usize,
     pub leader: i32,
+    /// Whether the batch that was sent last was full.
+    pub was_last_full: bool,
     /// The producer id and epoch of the last response, and its time, if it was a success.
     pub confirmed: Option<((i64, i16), Instant)>,
     /// The topic id and leader epoch at the last attempt.
@@ -101,6 +103,7 @@ impl PartitionQueue {
             batch_bytes_max,
             in_flight: 0,
             leader: -1,
+            was_last_full: false,
             confirmed: None,
             last_target: None,
         }

@@ -288,6 +288,7 @@ impl Producer {
                 continue;
             };
             batch.request = Some(id);
+            queue.was_last_full = batch.is_full;
             queue.in_flight += 1;
             queue.leader = leader;
         }

@@ -9,6 +9,7 @@ use ottla_connect_api::{Error, ErrorKind, Properties, Result};
 
 use super::RunContext;
 use crate::rest::Operation;
+use crate::stores::Stores;
 
 const BACKOFF: Backoff = Backoff::from_ms(250, 60_000);
 /// The minimum interval between notifying a connector of new offsets.
@@ -29,6 +30,8 @@ pub(super) struct TaskConfigPublisher {
     not_before: Instant,
     /// The offset store's change count at the last notification, and the earliest time of the next.
     offsets_told: (u64, Instant),
+    /// The config store's offset at the last tick.
+    config_offset: Option<i64>,
 }
 
 impl TaskConfigPublisher {
@@ -44,12 +47,19 @@ impl TaskConfigPublisher {
             attempts: 0,
             not_before: Instant(0),
             offsets_told: (0, Instant(0)),
+            config_offset: None,
         }
     }
 
     /// Returns whether the connector's task configurations have been seen in the config store.
     pub(super) fn has_published(&self) -> bool {
         self.published.is_some()
+    }
+
+    /// Tells whether the stores have configurations or offsets that no tick has handled yet.
+    pub(super) fn is_behind(&self, stores: &Stores) -> bool {
+        self.config_offset != Some(stores.state.config.offset)
+            || self.offsets_told.0 != stores.state.offsets.changes
     }
 
     /// Stores the task configurations that the connector has generated, to be sent to the leader.
@@ -92,6 +102,7 @@ impl TaskConfigPublisher {
     /// Asks the leader to store the connector's task configurations, and retries with backoff until
     /// they are stored. Also passes new offsets to the connector.
     pub(super) fn tick(&mut self, scope: &mut RunContext<'_>) -> Result<()> {
+        self.config_offset = Some(scope.stores.state.config.offset);
         self.send_offsets(scope);
         if let Some(Ok(response)) = scope.io.take_response(scope.id) {
             self.is_asking = false;

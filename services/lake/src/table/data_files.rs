@@ -94,11 +94,7 @@ impl DataFiles {
         schema: SchemaRef,
         batch: RecordBatch,
     ) -> Result<Vec<WrittenRows>> {
-        if !self
-            .schema
-            .as_ref()
-            .is_some_and(|known| Arc::ptr_eq(known, &schema))
-        {
+        if self.schema.as_ref() != Some(&schema) {
             self.close_all(table).await?;
             self.schema = Some(Arc::clone(&schema));
         }

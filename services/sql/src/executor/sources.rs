@@ -99,7 +99,7 @@ impl<H: Host> Executor<'_, H> {
                         .await?;
                     found.keeper.take_if(|_| select.needs_records());
                     query.notices.extend(found.notice.take());
-                    query.notices.extend(self.staleness(&found.source));
+                    query.notices.extend(self.check_freshness(&found.source)?);
                     Relation::Records(found.into())
                 }
             };
@@ -108,15 +108,28 @@ impl<H: Host> Executor<'_, H> {
         Ok(query)
     }
 
-    /// Returns a notice if `source` is out of date, because a query that feeds it has failed.
-    fn staleness(&self, source: &Source) -> Option<String> {
+    /// Fails if a query that feeds the table `source` has failed, since its rows may be wrong by
+    /// now and drivers hide notices. Returns a notice for a stream, whose rows stay true, and for
+    /// a query that the user has paused.
+    fn check_freshness(&self, source: &Source) -> Result<Option<String>> {
         let has_failed = |query| self.host.status(query).is_some_and(|it| it.has_failed);
-        let mut writers = self.host.catalog().queries_before(&source.topic);
-        let id = &writers.find(|query| has_failed(query))?.id;
-        Some(format!(
+        let writers = self.host.catalog().queries_before(&source.topic);
+        let failed = writers.filter(|query| has_failed(query));
+        let Some(query) = failed.min_by_key(|query| query.is_paused) else {
+            return Ok(None);
+        };
+
+        let id = &query.id;
+        let message = format!(
             "{} is out of date, since the query {id} has failed. EXPLAIN {id}; shows why.",
             source.name
-        ))
+        );
+        if source.kind == SourceKind::Table && !query.is_paused {
+            return Err(Error::invalid(format!(
+                "{message} After PAUSE {id}; its last rows can be read."
+            )));
+        }
+        Ok(Some(message))
     }
 
     /// Builds a temporary catalogue of the streams, tables and topics that a push query reads,

@@ -33,11 +33,11 @@ pub(super) struct StructuredReader {
     projections: Projections,
 }
 
-/// What a thread keeps from one record to the next, to decode them faster.
+/// The decoder and buffers that a scanning thread reuses for each record.
 #[derive(Debug, Default)]
 pub(crate) struct RowBuffers<'a> {
     json: Option<RowDecoder<'a>>,
-    /// That of the last record with a schema.
+    /// The projection of the last record with a schema.
     projection: Option<Arc<Projection>>,
     values: Vec<Value>,
 }
@@ -171,7 +171,11 @@ impl StructuredReader {
         let takes_json =
             !matches!(self.schemas, SchemaLookup::Declared(_)) && self.has_plain_columns();
         RowBuffers {
-            json: RowDecoder::new(&self.columns.json).filter(|_| takes_json),
+            json: if takes_json {
+                RowDecoder::new(&self.columns.json)
+            } else {
+                None
+            },
             ..RowBuffers::default()
         }
     }

@@ -1,5 +1,8 @@
 //! HTTP to the server's own routes, and through it to the parts. The browser adds the login.
 
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
 use js_sys::Promise;
 use ottla_formats::json::Json;
 use serde::de::DeserializeOwned;
@@ -16,6 +19,8 @@ use crate::model::words::t;
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// How often the lag is asked for while the server has yet to read it. Each call waits up to 5 s.
 const LAG_ATTEMPTS: usize = 3;
+/// A service that hangs must not hold up a view that needs it only for details.
+const LOOKUP_MS_MAX: u32 = 8_000;
 const JSON: &str = "application/json";
 
 #[wasm_bindgen(raw_module = "./host.js")]
@@ -49,6 +54,17 @@ pub(crate) fn encode_segment(name: &str) -> String {
 /// Sends a GET request to the REST API of the service `part`, and returns its JSON response.
 pub(crate) async fn get(part: Part, path: &str) -> Outcome<Json> {
     send(part, "GET", path, None).await
+}
+
+/// Sends a request that changes nothing, and counts the service as down if it responds too late.
+/// It is a POST if there is a body, and otherwise a GET.
+pub(crate) async fn look_up(part: Part, path: &str, body: Option<&Json>) -> Outcome<Json> {
+    let method = if body.is_some() { "POST" } else { "GET" };
+    let answer = pin!(send(part, method, path, body));
+    match select(answer, pin!(clock::sleep(LOOKUP_MS_MAX))).await {
+        Either::Left((answer, _)) => answer,
+        Either::Right(_) => Err(Problem::PartOff(part)),
+    }
 }
 
 /// Sends a request to a service, such as the registry, and parses its JSON response. An empty

@@ -143,7 +143,7 @@ async fn fetch(id: SchemaId) -> Outcome<Decoder> {
     } else {
         "guids"
     };
-    parse(http::get(Part::Registry, &format!("schemas/{kind}/{id}")).await?).await
+    parse(http::look_up(Part::Registry, &format!("schemas/{kind}/{id}"), None).await?).await
 }
 
 /// Builds a decoder from the registry's JSON for a schema, fetching its references.
@@ -178,7 +178,7 @@ async fn with_references(schema: Json) -> Outcome<Vec<Json>> {
         match paths.find(|path| !asked.contains(path)) {
             None => closed.extend(open.pop()),
             Some(path) if asked.len() < REFERENCES_MAX => {
-                open.push(http::get(Part::Registry, &path).await?);
+                open.push(http::look_up(Part::Registry, &path, None).await?);
                 asked.push(path);
             }
             Some(_) => {

@@ -1,5 +1,7 @@
 //! Avro's JSON encoding, which console tools read and print, and the JSON of defaults.
 
+use std::borrow::Cow;
+
 use super::binary::{Input, write_bytes, write_count, write_items};
 use super::shown::{rank, to_avro};
 use super::{is_null, is_raw_bytes, without_length};
@@ -190,11 +192,13 @@ impl BinaryEncoder<'_> {
                 })
             }
             (kind, _) => {
-                let turned = (self.is_shown && !self.is_default)
-                    .then(|| to_avro(node, json))
-                    .transpose()
-                    .map_err(|expected| type_mismatch(&expected, describe_value(json)))?;
-                write_scalar(out, kind, turned.as_ref().unwrap_or(json)).ok_or_else(|| {
+                let turned = if self.is_shown && !self.is_default {
+                    to_avro(node, json)
+                        .map_err(|expected| type_mismatch(&expected, describe_value(json)))?
+                } else {
+                    Cow::Borrowed(json)
+                };
+                write_scalar(out, kind, &turned).ok_or_else(|| {
                     type_mismatch(
                         &describe_expected(kind, node.branch_name()),
                         describe_value(json),
@@ -271,6 +275,24 @@ impl BinaryEncoder<'_> {
         json: &Json,
         depth: usize,
     ) -> Result<(), DataError> {
+        // Nearly every union is an optional value, which needs no trial of each member.
+        if let [first, second] = *members
+            && is_null(self.avro, first) != is_null(self.avro, second)
+        {
+            let index = usize::from(is_null(self.avro, second) == json.is_null());
+            let start = out.len();
+            write_count(out, index);
+            return self
+                .value(out, members[index], json, depth)
+                .or_else(|error| {
+                    out.truncate(start);
+                    self.is_default = false;
+                    self.budget.spend(1)?;
+                    self.write_tagged_union(out, members, json, depth)
+                        .map_err(|_| error)
+                });
+        }
+
         let mut fitting = Vec::new();
         let mut failure = None;
         for (index, member) in members.iter().enumerate() {

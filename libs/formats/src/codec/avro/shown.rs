@@ -1,5 +1,7 @@
 //! Converts values from the form shown to users back into Avro's JSON.
 
+use std::borrow::Cow;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::json::bytes_text;
@@ -34,9 +36,11 @@ pub(in crate::codec) fn temporal_type(node: &Node) -> Option<Meaning> {
 
 /// Converts a scalar from its human-readable form to Avro's JSON encoding, such as an ISO 8601 date
 /// to a count of days. The conversion loses no digits. The error names the expected form.
-pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
+pub(super) fn to_avro<'a>(node: &Node, json: &'a Json) -> Result<Cow<'a, Json>, String> {
     let text = json.as_str();
-    if let Some((meaning, text)) = temporal_type(node).zip(text) {
+    if let Some(text) = text
+        && let Some(meaning) = temporal_type(node)
+    {
         let has_zone = text
             .split_once(':')
             .is_some_and(|(_, rest)| rest.contains(['+', '-', 'Z']));
@@ -61,8 +65,8 @@ pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
             .filter(|ns| ns % i128::from(unit) == 0)
             .and_then(|ns| i64::try_from(ns / i128::from(unit)).ok());
         return count
-            .map(Json::from)
-            .ok_or("ISO 8601, no finer than its type".into());
+            .map(|count| Cow::Owned(count.into()))
+            .ok_or_else(|| "ISO 8601, no finer than its type".into());
     }
 
     let size = match node.kind {
@@ -75,7 +79,7 @@ pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
         }
         Kind::Bytes => 0,
         Kind::Fixed { size, .. } => size.min(decimal::MAX_BYTES),
-        _ => return Ok(json.clone()),
+        _ => return Ok(Cow::Borrowed(json)),
     };
     let bytes = match precision_and_scale(node) {
         Some((precision, scale)) => {
@@ -86,7 +90,7 @@ pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
                 .and_then(|digits| decimal::rescale(&decimal::parse(digits).ok()?, scale).ok());
             let number = number
                 .filter(|number| number.digits() <= precision)
-                .ok_or(format!("decimal({precision}, {scale})"))?;
+                .ok_or_else(|| format!("decimal({precision}, {scale})"))?;
             decimal::padded(decimal::to_bytes(&number), size)
         }
         None if matches!(node.logical, Some(Logical::Uuid)) => text
@@ -99,7 +103,7 @@ pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
             .and_then(|text| BASE64_STANDARD.decode(text).ok())
             .ok_or("bytes in base64")?,
     };
-    Ok(bytes_text(&bytes).into())
+    Ok(Cow::Owned(bytes_text(&bytes).into()))
 }
 
 /// Returns the precision and scale of an Avro decimal, or `None` for another type. Older Connect

@@ -96,7 +96,11 @@ impl Plan {
                 positions[number as usize] = Some(own.index());
             }
 
-            let field = message.get_field_by_name(own.name()).filter(|_| !is_union);
+            let field = if is_union {
+                None
+            } else {
+                message.get_field_by_name(own.name())
+            };
             fields.push(Field {
                 is_list: field.as_ref().is_some_and(FieldDescriptor::is_list),
                 element: field.and_then(|field| Element::new(&field, own.schema(), options)),
@@ -340,7 +344,7 @@ impl Number {
     }
 }
 
-/// What follows the key of a field.
+/// The value of a field as it is encoded, after its tag.
 #[derive(Clone, Copy)]
 enum Content<'a> {
     Bits(WireType, u64),

@@ -60,7 +60,9 @@ impl<'a> MovingAggregate<'a> {
         run: &mut ExecutionContext<'_>,
     ) -> Result<Value> {
         let frame = frame.start..frame.end.max(frame.start);
-        if let Some(result) = self.result.as_ref().filter(|_| frame == self.frame) {
+        if frame == self.frame
+            && let Some(result) = &self.result
+        {
             return Ok(result.clone());
         }
 

@@ -2,9 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::pin::pin;
 
-use futures_util::future::{Either, join, select};
+use futures_util::future::join;
 use ottla_lag::Overview;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -19,8 +18,6 @@ use crate::views::settings::TOPIC;
 const NODES_MAX: usize = 60;
 /// The most source connectors that are asked for their topics.
 const SOURCES_MAX: usize = 50;
-/// A part that hangs must not hold the picture up.
-const PART_MS_MAX: u32 = 8_000;
 const PRODUCERS: &str = "ottla.producers.v1";
 
 thread_local! {
@@ -82,16 +79,9 @@ pub(super) async fn load(topic: String) -> Outcome<LoadedFlow> {
 /// Sends a request with a timeout to the service `part`, such as Connect. It is a POST if there is
 /// a body, and otherwise a GET. Returns JSON null if the service is not configured.
 async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
-    let answer = pin!(http::send(
-        part,
-        if body.is_some() { "POST" } else { "GET" },
-        &path,
-        body.as_ref()
-    ));
-    match select(answer, pin!(clock::sleep(PART_MS_MAX))).await {
-        Either::Left((Err(Problem::PartOff(_)), _)) if !server().has(part) => Ok(Json::Null),
-        Either::Left((answer, _)) => answer,
-        Either::Right(_) => Err(Problem::PartOff(part)),
+    match http::look_up(part, &path, body.as_ref()).await {
+        Err(Problem::PartOff(_)) if !server().has(part) => Ok(Json::Null),
+        answer => answer,
     }
 }
 
