@@ -11,13 +11,15 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// The environment variable that marks a child.
 const IS_CHILD: &str = "OTTLA_CHILD_OF_UP";
 /// The value of `IS_CHILD` if a part's first line of input is an [`InheritedSettings`], as JSON.
 const HAS_SETTINGS: &str = "2";
+/// The environment variable that names another binary for the parts, which need not exist yet.
+pub(crate) const PARTS_BINARY: &str = "OTTLA_PARTS";
 /// A part has this long to stop cleanly.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
 
@@ -59,6 +61,35 @@ impl Launcher {
             process_group: 0,
             directory: None,
         })
+    }
+
+    /// Creates a launcher of the binary that has the services.
+    pub(crate) fn of_services() -> Result<Self, String> {
+        let mut launcher = Self::of_this_binary()?;
+        launcher.binary = std::env::var_os(PARTS_BINARY).map_or(launcher.binary, PathBuf::from);
+        Ok(launcher)
+    }
+
+    /// Runs `ottla apply` on a folder, with its output on this process's standard error. The child
+    /// exits with its parent.
+    pub(crate) fn apply(&self, folder: &str, options: &[String]) -> Result<(), String> {
+        let status = Command::new(&self.binary)
+            .arg("apply")
+            .args(options)
+            .args(["--", folder])
+            .env(IS_CHILD, "1")
+            .stdin(Stdio::piped())
+            .stdout(io::stderr())
+            .spawn()
+            .and_then(|mut child| {
+                let _input = child.stdin.take();
+                child.wait()
+            });
+        match status {
+            Ok(status) if status.success() => Ok(()),
+            Ok(_) => Err(format!("--apply: {folder} is not applied")),
+            Err(error) => Err(format!("--apply: {}: {error}", self.binary.display())),
+        }
     }
 
     /// Starts a child process. Its standard input is a socket to this parent, so that it can

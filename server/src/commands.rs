@@ -48,6 +48,17 @@ const SCHEMA: Code = Code::Part;
 const IMPORT: Code = Code::Command(&everyday::IMPORT);
 #[cfg(not(feature = "import"))]
 const IMPORT: Code = Code::Part;
+#[cfg(feature = "apply")]
+const APPLY: Code = Code::Own(
+    everyday::pipeline::APPLY_HELP,
+    everyday::pipeline::run_apply,
+);
+#[cfg(not(feature = "apply"))]
+const APPLY: Code = Code::Part;
+#[cfg(feature = "apply")]
+const EXPORT: Code = Code::Command(&everyday::pipeline::EXPORT);
+#[cfg(not(feature = "apply"))]
+const EXPORT: Code = Code::Part;
 #[cfg(feature = "connect")]
 const CAPTURE: Code = Code::Command(&crate::capture::CAPTURE);
 #[cfg(not(feature = "connect"))]
@@ -65,6 +76,8 @@ static SECTIONS: [(&str, &[Entry]); 4] = [
         entry("schema get orders-value", "Lists, shows and registers schemas.", SCHEMA),
         entry("connector add shop.json", "Manages connectors, and says why one failed.", Code::Command(&everyday::CONNECTOR)),
         entry("sql 'SELECT * FROM orders'", "Queries topics in SQL.", Code::Part),
+        entry("export shop", "Writes a cluster's pipeline to a folder.", EXPORT),
+        entry("apply shop", "Makes a cluster match such a folder.", APPLY),
         entry("test -- pytest", "Runs a temporary cluster for a test suite.", Code::Own(help::TEST, testing::run)),
     ]),
     ("Moving data", &[

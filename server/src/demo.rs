@@ -1,6 +1,7 @@
 //! `ottla demo` asks a running node for its sample pipeline, as the console's button does.
 
 use clap::Parser;
+use ottla_broker::http::parts::DEMO_RELAY;
 use ottla_service::command::Command;
 use ottla_service::options;
 use serde_json::Value;
@@ -22,6 +23,20 @@ running `ottla up`, with one slow consumer to look at.
     run,
 };
 
+#[cfg(feature = "apply")]
+macro_rules! files {
+    ($($path:literal,)*) => { &[$(($path, include_str!(concat!("../demo/", $path))),)*] };
+}
+
+/// The paths and texts of the files in `server/demo`.
+#[cfg(feature = "apply")]
+const FOLDER: &[(&str, &str)] = files![
+    "connectors/ottla-demo-billing.properties",
+    "connectors/ottla-demo-shop.properties",
+    "lake/ottla_demo_sales.properties",
+    "sql/sales.sql",
+];
+
 #[derive(Parser)]
 struct Options {
     #[arg(long)]
@@ -32,6 +47,13 @@ struct Options {
 
 /// Runs `ottla demo`, which asks a running node to start or remove the sample pipeline.
 fn run(arguments: &[String]) -> Result<(), String> {
+    if arguments.iter().any(|argument| argument == DEMO_RELAY) {
+        #[cfg(feature = "apply")]
+        return crate::everyday::pipeline::apply_through_parent(FOLDER);
+        #[cfg(not(feature = "apply"))]
+        return Err(crate::commands::unknown("apply"));
+    }
+
     let Options { remove, node } = options::parse(DEMO.name, arguments)?;
     let node = node.client()?;
     let answer = node.call(if remove { "DELETE" } else { "POST" }, "demo", &Value::Null)?;

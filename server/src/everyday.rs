@@ -4,6 +4,8 @@
 mod cluster;
 mod connector;
 mod group;
+#[cfg(feature = "apply")]
+pub(crate) mod pipeline;
 mod produce;
 mod records;
 #[cfg(feature = "registry")]
@@ -30,6 +32,7 @@ pub(crate) use self::group::GROUP;
 pub(crate) use self::produce::PRODUCE;
 #[cfg(feature = "registry")]
 pub(crate) use self::schema::SCHEMA;
+pub(crate) use self::schemas::COMPILE_FOR_NODE;
 pub(crate) use self::tail::TAIL;
 pub(crate) use self::topic::TOPIC;
 pub(crate) use self::user::USER;

@@ -2,7 +2,7 @@
 
 pub(crate) const SERVERS: &str = "\
 Usage: ottla server [FILE] [OPTION]...
-       ottla up [FILE] [OPTION]... [--without SERVICE]...
+       ottla up [FILE] [OPTION]... [--without SERVICE]... [--apply DIR]
 
 `server` runs a node until Ctrl-C. FILE is a server.properties of Kafka's.
 Without it the node keeps its data in ./data and listens on 127.0.0.1: Kafka on
@@ -14,6 +14,7 @@ asks for logins, each service gets a user and its ACLs.
 
   --override KEY=VALUE  Replaces a key of FILE. `ottla config` lists the keys.
   --join HOST:PORT      Joins that broker's cluster, and takes over replicas.
+  --apply DIR           Runs `ottla apply DIR` once the services are ready.
   --log LEVELS          Sets the log's levels: fatal, error, warn, info, debug,
                         trace or LOGGER=LEVEL, separated by commas. The default
                         is RUST_LOG. The log goes to standard error.
@@ -34,6 +35,7 @@ Ctrl-C, the end of its parent, or the end of a pipe on its standard input.
   --port PORT                The port of node 1. Further nodes take the next.
   --with SERVICE             Also runs registry, connect, sql or lake.
   --topic NAME[:PARTITIONS]  Creates a topic.
+  --apply DIR                Applies a pipeline's folder, with its services.
   --user NAME:PASSWORD       Requires a login by SASL, and adds this user.
   --rule KEY=VALUE,...       Begins with a fault: one of error=NAME,
                              lose_response and delay_ms=MS, for the requests

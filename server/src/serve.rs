@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
+use ottla_broker::http::parts::{Binary, Parts};
 use ottla_broker::logging;
 use ottla_broker::node::{self, joining};
 use ottla_link::providers;
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 use ottla_process::text;
 
+use crate::child::Launcher;
 use crate::help::SERVERS;
 use crate::output::{print_failure, print_success};
-use crate::{data_folder, java_options};
+use crate::{data_folder, everyday, java_options};
 
 /// The environment variable with which a file without `listeners` means every interface.
 pub(crate) const IN_CONTAINER: &str = "OTTLA_IN_CONTAINER";
@@ -55,9 +57,22 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
             if !is_zookeeper {
                 crate::join::prepare(&mut given, join.as_deref())?;
             }
-            node::run(given.admit(is_zookeeper)?, started)
+            let binary = node_binary(&Launcher::of_services()?);
+            let start = |_: &BrokerConfig, console: &Parts| {
+                console.set_binary(binary);
+                Box::new(()) as _
+            };
+            node::run_with(given.admit(is_zookeeper)?, started, Box::new(start))
         },
     ))
+}
+
+/// Returns the abilities that this program, and the one that `launcher` runs, lend to a node.
+pub(crate) fn node_binary(launcher: &Launcher) -> Binary {
+    Binary {
+        path: launcher.binary.clone(),
+        compile_schema: everyday::COMPILE_FOR_NODE,
+    }
 }
 
 /// Converts an outcome to an exit code, printing the error if there is one.

@@ -129,6 +129,15 @@ async fn start(
 
     std::fs::write(&config, client_properties(options, &addresses))
         .map_err(|error| format!("{config}: {error}"))?;
+    if let Some(folder) = options.apply.clone() {
+        let launcher = workspace.launcher.clone();
+        let options = [format!("--command-config={config}")];
+        let (sender, applied) = tokio::sync::oneshot::channel();
+        // The runtime's one thread has to serve the proxy meanwhile.
+        std::thread::spawn(move || sender.send(launcher.apply(&folder, &options)));
+        applied.await.map_err(|error| error.to_string())??;
+    }
+
     let listener = TcpListener::bind(plan.control.address)
         .await
         .map_err(|error| format!("the control port: {error}"))?;

@@ -6,8 +6,10 @@ mod plan;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::mpsc;
 use std::time::Instant;
 
+use ottla_auth::SecurityProtocol;
 use ottla_broker::http::parts::Parts;
 use ottla_broker::{logging, node};
 use ottla_node::config::{BrokerConfig, Origin, SINGLE_NODE, Scope, Setting, key};
@@ -17,9 +19,9 @@ use ottla_service::options::Overrides;
 
 use self::children::{Children, Event};
 use self::logins::Login;
-use crate::child::Launcher;
+use crate::child::{Launcher, PARTS_BINARY};
 use crate::parts::{self, PARTS, Part};
-use crate::serve::{GivenSettings, to_exit_code};
+use crate::serve::{GivenSettings, node_binary, to_exit_code};
 
 /// The name of the node in `PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
@@ -29,8 +31,6 @@ pub(crate) const NO_DELAYS: [(&str, &str); 2] = [
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
 ];
-/// The environment variable that names another binary for the parts, which need not exist yet.
-const PARTS_BINARY: &str = "OTTLA_PARTS";
 
 #[derive(clap::Parser)]
 struct Arguments {
@@ -42,6 +42,8 @@ struct Arguments {
     log: Option<String>,
     #[arg(long, value_name = "HOST:PORT")]
     join: Option<String>,
+    #[arg(long, value_name = "DIR")]
+    apply: Option<String>,
     file: Option<PathBuf>,
 }
 
@@ -65,10 +67,12 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     logging::start(arguments.log.as_deref())?;
     let (mut given, mut wanted) = load_settings(arguments)?;
-    let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
-    wanted.retain(|wanted| other_binary.is_some() || parts::command(wanted.part.command).is_some());
-    let mut launcher = Launcher::of_this_binary()?;
-    launcher.binary = other_binary.unwrap_or(launcher.binary);
+    let has_other_binary = std::env::var_os(PARTS_BINARY).is_some();
+    wanted.retain(|wanted| has_other_binary || parts::command(wanted.part.command).is_some());
+    let launcher = Launcher::of_services()?;
+    if let Some(folder) = &arguments.apply {
+        launcher.apply(folder, &["--check".to_owned()])?;
+    }
 
     let config = given.admit(false)?;
     let listener = plan::listener_for_services(&config, given.file.is_some())
@@ -78,18 +82,54 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
 
     let start = |config: &BrokerConfig, console: &Parts| {
         wanted.retain(|wanted| wanted.can_connect(config, &listener));
-        let reporter_of = |part: &'static Part| reporter(part.name, console.clone());
+        console.set_binary(node_binary(&launcher));
+        let (starting, started) = mpsc::channel();
+        if let Some(folder) = arguments.apply.clone() {
+            let broker = plan::address(config, &listener).unwrap_or_default();
+            let has_logins = config.security_protocol(&listener) != SecurityProtocol::Plaintext;
+            let (launcher, console) = (launcher.clone(), console.clone());
+            let hold = console.hold_ready();
+            std::thread::spawn(move || {
+                _ = started.recv();
+                let options = apply_options(&broker, has_logins, &console);
+                if let Err(sentence) = launcher.apply(&folder, &options) {
+                    eprintln!(
+                        "{sentence}. The node goes on: mend the cause, and run `ottla apply`."
+                    );
+                }
+                drop(hold);
+            });
+        }
+
+        let reporter_of =
+            |part: &'static Part| reporter(part.name, console.clone(), starting.clone());
         let children = Children::start(launcher, config, &listener, wanted, reporter_of);
         Box::new(children) as _
     };
     node::run_with(given.resolve(false)?.config, started, Box::new(start))
 }
 
+/// Returns the options that point `ottla apply` at this node and its services. A node that
+/// `has_logins` gets those of `OTTLA_CONFIG`, and no other cluster does.
+fn apply_options(broker: &str, has_logins: bool, console: &Parts) -> Vec<String> {
+    let mut options = vec![format!("--bootstrap-server={broker}")];
+    if has_logins && let Some(file) = crate::default_cluster::path(None) {
+        options.push(format!("--command-config={file}"));
+    }
+    options.extend(
+        console
+            .started()
+            .map(|(name, url)| format!("--{name}-url={url}")),
+    );
+    options
+}
+
 /// Returns a handler that reports a service's lifecycle events to the user and the console. It also
-/// keeps the node from reporting readiness until the service is ready, exits or takes too long.
-fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
+/// keeps the node from reporting readiness until the service is ready, exits or takes too long,
+/// and drops `starting` then.
+fn reporter(name: &'static str, console: Parts, starting: mpsc::Sender<()>) -> impl FnMut(Event) {
     // The node announces that it is ready once every part has released its hold.
-    let mut hold = Some(console.hold_ready());
+    let mut hold = Some((console.hold_ready(), starting));
     move |event| match event {
         Event::PortBusy(address) => eprintln!(
             "The service {name} is skipped: {address} is taken. It starts once that is free; or choose another port with \

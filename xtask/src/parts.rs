@@ -143,6 +143,13 @@ pub const GATE: &[Phase] = &[
         operations::views,
     ),
     in_python(
+        "pipelines",
+        180,
+        "ottla export and apply, webhooks, and the HTTP sink",
+        &[POSTGRES, PROCPS, PYTHON],
+        operations::pipelines,
+    ),
+    in_python(
         "values",
         120,
         "a value is the same in SQL and in the lake, and in a running query",

@@ -8,7 +8,7 @@ import time
 
 from harness import folder
 
-from . import commands, idle, programs, services
+from . import commands, deployments, idle, programs, services
 from .cluster import Cluster
 from .job import Cost, Job
 
@@ -38,7 +38,8 @@ def main() -> None:
 
     with folder() as place:
         cluster = Cluster(place, options.seed)
-        jobs = [*commands.jobs(cluster), *services.jobs(cluster), *programs.jobs(cluster), *idle.jobs()]
+        jobs = [*commands.jobs(cluster), *services.jobs(cluster), *programs.jobs(cluster)]
+        jobs += [*deployments.jobs(), *idle.jobs()]
         for job in jobs:
             if re.search(options.only, f"{job.name} {job.interface}"):
                 small, large = job.cost(job.size), job.cost(10 * job.size)

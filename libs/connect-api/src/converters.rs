@@ -13,6 +13,9 @@ use crate::{ConfigDef, ConfigKey, ConverterPlugin, Error};
 
 /// The internal setting with which a sink makes `JsonConverter` read numbers without rounding.
 pub(crate) const KEEP_DIGITS: &str = "ottla.keep.digits";
+/// The setting with which `JsonConverter` reads a value without an envelope as plain JSON, and
+/// such a key as text.
+pub(crate) const OPTIONAL_ENVELOPE: &str = "ottla.envelope.optional";
 
 /// Returns the built-in plugins for `key.converter` and `value.converter`.
 pub(crate) fn plugins() -> Vec<ConverterPlugin> {

@@ -1,5 +1,6 @@
 //! HTTP: the page, the console, Burrow's API, `/health`, `/ready`, `/metrics`, and the WebSockets
-//! `/kafka/{node}` (this one or another) and `/events`. Query engines reach the lake here too.
+//! `/kafka/{node}` (this one or another) and `/events`. Query engines reach the lake here too, and
+//! webhooks a topic.
 
 mod burrow;
 pub(crate) mod console;
@@ -11,6 +12,7 @@ pub mod metrics;
 pub mod page;
 pub mod parts;
 mod rights;
+pub mod topics;
 pub(crate) mod tunnel;
 pub mod visitors;
 pub(crate) mod websocket;
@@ -145,6 +147,12 @@ fn router(web: Web, console: Option<Arc<ConsoleState>>) -> Router {
             }),
         )
         .merge(console.clone().map(console::routes).unwrap_or_default())
+        .merge(
+            console
+                .as_ref()
+                .map(|console| topics::routes(&web, console))
+                .unwrap_or_default(),
+        )
         .fallback(page::serve)
         .layer(middleware::from_fn_with_state(
             web.clone(),

@@ -6,9 +6,10 @@ use ottla_kafka::admin::TopicDescription;
 use ottla_kafka::{Admin, Config, ErrorCode};
 use ottla_link::links::wait;
 use ottla_service::command::read_keys;
-use ottla_service::login::kafka_authorization;
+use ottla_service::login::{LoginOptions, kafka_authorization};
 
 use super::{Result, message, missing};
+use crate::rest::RestClient;
 use crate::{default_cluster, outages};
 
 const BOOTSTRAP: &str = "bootstrap.servers";
@@ -201,6 +202,22 @@ impl Cluster {
 }
 
 impl Endpoint {
+    /// Creates a client of the service with the login that it asks for at `path`, and returns that
+    /// path's JSON too.
+    pub(super) fn open(&self, path: &str) -> Result<(RestClient, serde_json::Value)> {
+        let login = LoginOptions::default().authorization(&self.keys)?;
+        let mut client = RestClient::new(&self.url, "", &self.keys, login)?;
+        let response = client.open(path, self.kafka_login(), outages::PATIENCE)?;
+        Ok((client, response))
+    }
+
+    /// Tells whether nobody has named the service, and nothing listens where it would be.
+    #[cfg(feature = "registry")]
+    pub(super) fn is_absent(&self) -> bool {
+        let address = self.url.trim_start_matches("http://");
+        self.is_guessed && std::net::TcpStream::connect(address).is_err()
+    }
+
     /// Returns the user's Kafka login as an `Authorization` header, for a service that
     /// authenticates Kafka's users. Returns `None` if the service has a login of its own.
     pub(super) fn kafka_login(&self) -> Option<String> {

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
 use ottla_service::command::Command;
-use ottla_service::login::LoginOptions;
 use ottla_service::terminal::{or_dash, pluralize, table};
 use ottla_text::properties::parse_properties;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -12,10 +11,9 @@ use serde_json::{Map, Value, json};
 
 use super::cluster::{ClusterOptions, Service};
 use super::{Confirmation, Output, Result, missing, read_file, say};
-use crate::outages::PATIENCE;
 use crate::rest::RestClient;
 
-const CONNECT: Service = Service {
+pub(super) const CONNECT: Service = Service {
     name: "Connect",
     key: "ottla.connect.url",
     local_url: "http://localhost:8083",
@@ -23,6 +21,8 @@ const CONNECT: Service = Service {
 /// The longest wait for the tasks of a connector that was added or restarted.
 const START_MAX: Duration = Duration::from_secs(5);
 const START_POLL: Duration = Duration::from_millis(250);
+/// The longest wait for a connector to pause or to stop.
+const HALT_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) const CONNECTOR: Command = Command {
     name: "connector",
@@ -30,17 +30,18 @@ pub(crate) const CONNECTOR: Command = Command {
 Usage: ottla connector list [--output json]
        ottla connector add FILE [--name NAME] [--replace]
        ottla connector status NAME [--output json]
-       ottla connector restart NAME
-       ottla connector delete NAME [--yes]
+       ottla connector {pause,resume,restart} NAME
+       ottla connector {reset,delete} NAME [--yes]
 
 FILE has the connector's settings, as JSON for Connect's REST API or as
 properties. `status` says why a task failed, and `restart` restarts all tasks.
+`reset` deletes its offsets, so that it copies everything again.
 
   ottla connector add shop.json
 
   --name NAME             The connector's name, in place of that in FILE.
   --replace               Changes the settings of a connector that exists.
-  -y, --yes               Deletes without asking on a terminal.
+  -y, --yes               Resets or deletes without asking on a terminal.
   --url URL               A Connect worker. The default is ottla.connect.url of
                           OTTLA_CONFIG, or http://localhost:8083.
   --command-config FILE   Client properties, for TLS and a login.",
@@ -76,6 +77,17 @@ enum Action {
     Restart {
         name: String,
     },
+    Pause {
+        name: String,
+    },
+    Resume {
+        name: String,
+    },
+    Reset {
+        name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     Delete {
         name: String,
         #[command(flatten)]
@@ -99,9 +111,7 @@ fn run(
     let endpoint = cluster
         .read()?
         .required_endpoint(&CONNECT, url.as_deref())?;
-    let login = LoginOptions::default().authorization(&endpoint.keys)?;
-    let mut client = RestClient::new(&endpoint.url, "", &endpoint.keys, login)?;
-    let names = client.open("connectors", endpoint.kafka_login(), PATIENCE)?;
+    let (client, names) = endpoint.open("connectors")?;
     let names = serde_json::from_value(names)
         .map_err(|_| format!("{} is no Connect worker", client.url))?;
     let worker = Worker { client, names };
@@ -123,6 +133,24 @@ fn run(
             worker.check_exists(&name)?;
             worker.call("POST", &name, "/restart?includeTasks=true")?;
             worker.report_start(&name, "Restarted")
+        }
+        Action::Pause { name } => {
+            worker.check_exists(&name)?;
+            worker.halt(&name, "/pause", "PAUSED")?;
+            say(&format!("Paused the connector {name}."));
+            Ok(())
+        }
+        Action::Resume { name } => {
+            worker.check_exists(&name)?;
+            worker.call("PUT", &name, "/resume")?;
+            worker.report_start(&name, "Resumed")
+        }
+        Action::Reset { name, confirmation } => {
+            worker.check_exists(&name)?;
+            confirmation.ask(&format!(
+                "the offsets of {name}, so that it copies everything again"
+            ))?;
+            worker.reset(&name)
         }
         Action::Delete { name, confirmation } => {
             worker.check_exists(&name)?;
@@ -197,7 +225,14 @@ impl Worker {
             self.client
                 .call("POST", "connectors", &request)
                 .map_err(in_file)?;
-            self.report_start(&name, "Added")
+            let position = self.sink_position(&name, &request["config"]);
+            self.report_start(&name, "Added")?;
+            if let Some(position) = position {
+                say(&format!(
+                    "It goes on at {position}, where an earlier {name} has stopped. `ottla connector reset` begins again."
+                ));
+            }
+            Ok(())
         } else if may_replace {
             self.client
                 .call("PUT", &path(&name, "/config"), &request["config"])
@@ -210,6 +245,80 @@ impl Worker {
         }
     }
 
+    /// Describes the offsets that a new sink has inherited from an earlier one of its name.
+    fn sink_position(&self, name: &str, config: &Value) -> Option<String> {
+        const SHOWN: usize = 3;
+        config.get("topics").or(config.get("topics.regex"))?;
+        let offsets = self.call("GET", name, "/offsets").ok()?;
+        let describe = |entry: &Value| {
+            let topic = entry["partition"]["kafka_topic"].as_str()?;
+            let offset = entry["offset"]["kafka_offset"]
+                .as_i64()
+                .filter(|offset| *offset > 0)?;
+            Some(format!(
+                "offset {offset} of {topic}-{}",
+                entry["partition"]["kafka_partition"]
+            ))
+        };
+        let mut places = Vec::from_iter(offsets["offsets"].as_array()?.iter().filter_map(describe));
+        if places.len() > SHOWN {
+            let more = format!("{} more", places.len() - SHOWN);
+            places.splice(SHOWN.., [more]);
+        }
+        (!places.is_empty()).then(|| places.join(", "))
+    }
+
+    /// Deletes a connector's offsets, for which it has to stop, and gives it its former state.
+    fn reset(&self, name: &str) -> Result<()> {
+        let before = self.call("GET", name, "/status")?;
+        self.halt(name, "/stop", "STOPPED")?;
+        // A sink's group may still have its members for a moment.
+        let give_up = Instant::now() + START_MAX;
+        let mut deleted = self.call("DELETE", name, "/offsets");
+        while deleted.is_err() && Instant::now() < give_up {
+            std::thread::sleep(START_POLL);
+            deleted = self.call("DELETE", name, "/offsets");
+        }
+
+        let state = before["connector"]["state"].as_str().unwrap_or_default();
+        match state {
+            "STOPPED" => {}
+            "PAUSED" => self.halt(name, "/pause", state)?,
+            _ => {
+                self.call("PUT", name, "/resume")?;
+                return deleted.and_then(|_| self.report_start(name, "Reset"));
+            }
+        }
+        deleted?;
+        say(&format!(
+            "Reset the connector {name}, which stays {}.",
+            state.to_lowercase()
+        ));
+        Ok(())
+    }
+
+    /// Pauses or stops a connector by `action`, and waits until no task of it runs.
+    fn halt(&self, name: &str, action: &str, state: &str) -> Result<()> {
+        self.call("PUT", name, action)?;
+        let give_up = Instant::now() + HALT_MAX;
+        loop {
+            let status = self.call("GET", name, "/status")?;
+            let has_halted = |instance: &Value| {
+                instance["state"] == state || state == "PAUSED" && instance["state"] == "FAILED"
+            };
+            if has_halted(&status["connector"]) && tasks(&status).iter().all(has_halted) {
+                return Ok(());
+            }
+            if Instant::now() >= give_up {
+                return Err(format!(
+                    "the connector {name} is not {state} yet.\n{}",
+                    status_table(&status)
+                ));
+            }
+            std::thread::sleep(START_POLL);
+        }
+    }
+
     /// Waits briefly for a connector's tasks, and says whether they run. It is an error if one has
     /// failed by then.
     fn report_start(&self, name: &str, done: &str) -> Result<()> {
@@ -218,15 +327,12 @@ impl Worker {
             std::thread::sleep(START_POLL);
             // A worker has no status for a moment after it has accepted a connector.
             let status = self.call("GET", name, "/status").unwrap_or_default();
-            let tasks = tasks(&status);
-            if !tasks.is_empty()
-                && tasks.iter().all(|task| task["state"] == "RUNNING")
-                && !has_failed(&status)
-            {
+            if is_running(&status) {
                 say(&format!(
                     "{done} the connector {name}, which runs {}.",
-                    pluralize(tasks.len(), "task")
+                    pluralize(tasks(&status).len(), "task")
                 ));
+                warnings(&status).for_each(|warning| say(&format!("It warns: {warning}")));
                 return Ok(());
             }
 
@@ -260,7 +366,7 @@ impl Worker {
     }
 }
 
-fn path(name: &str, rest: &str) -> String {
+pub(super) fn path(name: &str, rest: &str) -> String {
     format!(
         "connectors/{}{rest}",
         utf8_percent_encode(name, NON_ALPHANUMERIC)
@@ -269,7 +375,7 @@ fn path(name: &str, rest: &str) -> String {
 
 /// Converts a file to the body of `POST /connectors`. It may be that body, or only its `config`, or
 /// properties. References to config providers stay as they are, for the worker to resolve.
-fn parse_request(text: &str) -> Result<Value> {
+pub(super) fn parse_request(text: &str) -> Result<Value> {
     // Published examples often begin with the file's name in a comment.
     let is_preamble = |line: &&str| line.trim().is_empty() || line.trim_start().starts_with("//");
     let skipped = text.lines().take_while(is_preamble).count();
@@ -296,7 +402,20 @@ fn tasks(status: &Value) -> &[Value] {
     status["tasks"].as_array().map_or(&[], Vec::as_slice)
 }
 
-fn has_failed(status: &Value) -> bool {
+/// Tells whether a connector has tasks, and all of them run.
+pub(super) fn is_running(status: &Value) -> bool {
+    let tasks = tasks(status);
+    !tasks.is_empty() && tasks.iter().all(|task| task["state"] == "RUNNING") && !has_failed(status)
+}
+
+/// Lists the warnings of a connector and of its tasks.
+pub(super) fn warnings(status: &Value) -> impl Iterator<Item = &str> {
+    let instances = [&status["connector"]].into_iter().chain(tasks(status));
+    let all = instances.filter_map(|instance| instance["warnings"].as_array());
+    all.flatten().filter_map(Value::as_str)
+}
+
+pub(super) fn has_failed(status: &Value) -> bool {
     tasks(status)
         .iter()
         .chain([&status["connector"]])
@@ -304,7 +423,7 @@ fn has_failed(status: &Value) -> bool {
 }
 
 /// Formats the states of a connector and its tasks, and then each failure's reason and warnings.
-fn status_table(status: &Value) -> String {
+pub(super) fn status_table(status: &Value) -> String {
     let tasks = tasks(status)
         .iter()
         .map(|task| (format!("task {}", task["id"]), task));

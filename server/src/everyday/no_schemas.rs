@@ -2,12 +2,15 @@
 
 use std::borrow::Cow;
 
+use ottla_broker::http::topics::CompileSchema;
 use ottla_kafka::ConsumerRecord;
 
 use super::Result;
 use super::cluster::Cluster;
 
 const UNBUILT: &str = "this binary was built without schemas: --raw uses none";
+
+pub(crate) const COMPILE_FOR_NODE: Option<CompileSchema> = None;
 
 #[derive(Default)]
 pub(super) struct Encoder;
@@ -31,6 +34,10 @@ impl Encoder {
         false
     }
 
+    pub(super) fn has_key_schema(&self) -> bool {
+        false
+    }
+
     pub(super) fn key<'a>(&self, key: &'a [u8]) -> Result<Cow<'a, [u8]>> {
         Ok(key.into())
     }
@@ -43,6 +50,10 @@ impl Encoder {
 impl Decoder {
     pub(super) fn new(_: &Cluster, url: Option<&str>, _: &str) -> Result<Self> {
         url.map_or(Ok(Self), |_| Err(UNBUILT.to_owned()))
+    }
+
+    pub(super) fn lacks_schema(&self, _: &ConsumerRecord) -> bool {
+        false
     }
 
     pub(super) fn key(&self, _: &ConsumerRecord) -> Result<Option<String>> {

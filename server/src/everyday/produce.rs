@@ -1,5 +1,7 @@
 //! `ottla produce`
 
+mod whole_records;
+
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read as _};
 use std::time::Duration;
@@ -38,6 +40,7 @@ TOPIC-key. A missing topic is created if the brokers do so at first use.
   --key-separator TEXT    Splits each line into a key and a value at this text.
   -H, --header KEY=VALUE  A header of every record.
   -p, --partition INDEX   The partition. By default the key chooses it.
+  --input json            Reads whole records, as `tail --output json` prints.
   --tombstone             Sends an empty value as null, which deletes its key.
   --raw                   Sends the lines as they are, without a schema.
   --schema-registry URL   The default is OTTLA_CONFIG's, or localhost's.
@@ -61,6 +64,8 @@ struct Options {
     partition: Option<i32>,
     #[arg(long)]
     tombstone: bool,
+    #[arg(short, long, value_parser = ["json"], conflicts_with_all = ["key", "key_separator", "tombstone"])]
+    input: Option<String>,
     #[arg(long, conflicts_with = "schema_registry")]
     raw: bool,
     #[arg(long, value_name = "URL")]
@@ -92,7 +97,8 @@ fn run(options: Options) -> Result<()> {
         ));
     }
 
-    let has_keys = options.key.is_some() || options.key_separator.is_some();
+    let has_keys =
+        options.key.is_some() || options.key_separator.is_some() || options.input.is_some();
     let encoder = if options.raw {
         Encoder::default()
     } else {
@@ -225,8 +231,23 @@ impl Sender<'_> {
     async fn send(&mut self, line: &[u8]) -> Result<()> {
         let options = self.options;
         let needs_text = options.key_separator.is_some()
+            || options.input.is_some()
             || self.encoder.has_value_schema() && !options.tombstone;
         if needs_text && line.trim_ascii().is_empty() {
+            return Ok(());
+        }
+
+        if options.input.is_some() {
+            let mut record = whole_records::parse(line, &self.encoder)?;
+            record.topic = self.topic.clone();
+            record.partition = options.partition;
+            record.headers.extend_from_slice(&self.headers);
+            let delivery = self
+                .producer
+                .enqueue(record.borrowed())
+                .await
+                .map_err(message)?;
+            self.pending.push_back((self.lines_read, delivery));
             return Ok(());
         }
 

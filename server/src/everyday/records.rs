@@ -121,6 +121,36 @@ impl Records<'_> {
         Ok(last)
     }
 
+    /// Passes the first `count` records of the only partition's range to `each`. Offsets may have
+    /// gaps, so it reads ever wider windows.
+    pub(super) async fn read_first(
+        &self,
+        ranges: &Ranges,
+        mut count: usize,
+        each: &mut dyn FnMut(&ConsumerRecord) -> Result<()>,
+    ) -> Result<()> {
+        let Some((&index, range)) = ranges.first_key_value() else {
+            return Ok(());
+        };
+        let mut start = range.start;
+        let mut width = i64::try_from(count).unwrap_or(i64::MAX);
+        while count > 0 && start < range.end {
+            let end = start.saturating_add(width).min(range.end);
+            let mut counted = |record: &ConsumerRecord| match count.checked_sub(1) {
+                Some(left) => {
+                    count = left;
+                    each(record)
+                }
+                None => Ok(()),
+            };
+            self.read(&[(index, start..end)].into(), &mut counted)
+                .await?;
+            start = end;
+            width = width.saturating_mul(WIDENING);
+        }
+        Ok(())
+    }
+
     /// Passes the records of the ranges to `each`: those of one partition in their order, and the
     /// partitions merged by time.
     pub(super) async fn read(

@@ -16,7 +16,7 @@ use super::{Output, Result, missing, read_file, say};
 use crate::outages::PATIENCE;
 
 /// A registry that has responded may take this long to store a schema.
-const WRITE_PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) const SCHEMA: Command = Command {
     name: "schema",

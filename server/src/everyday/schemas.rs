@@ -1,14 +1,16 @@
-//! The registry's schemas for the records of `ottla produce` and `ottla tail`.
+//! The registry's schemas for the records of `ottla produce`, `ottla tail` and a node's
+//! `POST /topics/NAME`.
 
 #[cfg(feature = "import")]
 pub(super) mod import;
 
 use std::borrow::Cow;
-use std::cell::Cell;
-use std::net::TcpStream;
+use std::cell::{Cell, LazyCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_auth::Keys;
+use ottla_broker::http::topics::{CompileSchema, Encode, SchemaSource};
 use ottla_formats::codec::Codec;
 use ottla_formats::registry::{Definition, Error, ErrorKind, HttpRegistry, Registry, Settings};
 use ottla_formats::topic::{self, Reader};
@@ -25,6 +27,8 @@ pub(super) const REGISTRY: Service = Service {
     key: "schema.registry.url",
     local_url: "http://localhost:8081",
 };
+
+pub(crate) const COMPILE_FOR_NODE: Option<CompileSchema> = Some(compile_for_node);
 
 /// An encoder of lines in the latest schemas of a topic's subjects. Without a schema, a key or
 /// value stays as it is.
@@ -58,6 +62,8 @@ pub(super) struct Decoder {
     /// Whether the guessed registry has failed, and is not asked again.
     is_absent: Cell<bool>,
     has_warned: Cell<bool>,
+    /// Whether the topic's values have a subject. The registry is asked at the first plain value.
+    has_subject: LazyCell<bool, Box<dyn FnOnce() -> bool>>,
 }
 
 /// Creates a client of a registry, which waits for a response for `timeout` and does not retry.
@@ -75,6 +81,44 @@ pub(super) fn client(endpoint: &Endpoint, timeout: Duration) -> Result<HttpRegis
             None => registry,
         },
     )
+}
+
+fn compile_for_node(source: SchemaSource) -> Result<Arc<Encode>> {
+    let SchemaSource {
+        subject,
+        id,
+        is_key,
+        ..
+    } = source;
+    let mut keys = Keys::default();
+    for (key, value) in source
+        .keys
+        .iter()
+        .filter(|(key, _)| key.starts_with("ssl.truststore."))
+    {
+        keys.set(
+            &format!("schema.registry.{key}"),
+            value,
+            "the node's settings",
+        );
+    }
+    let endpoint = Endpoint {
+        url: source.url,
+        keys,
+        is_guessed: false,
+    };
+    let registry = client(&endpoint, PATIENCE)?.for_caller(source.headers);
+
+    let definition = registry.schema(SchemaId::Id(id), Some(&subject));
+    let definition =
+        definition.map_err(|error| format!("the schema {id} cannot be fetched: {error}"))?;
+    let subject = Subject::new(subject, id, definition, &registry)?;
+    let encode = if is_key {
+        Subject::encode_key
+    } else {
+        Subject::encode
+    };
+    Ok(Arc::new(move |json: &[u8]| encode(&subject, json)))
 }
 
 /// Tells whether a record's value begins with a schema's id.
@@ -95,9 +139,7 @@ impl Encoder {
         let Some(endpoint) = cluster.endpoint(&REGISTRY, url) else {
             return Ok(Self::default());
         };
-        let is_listening =
-            || TcpStream::connect(endpoint.url.trim_start_matches("http://")).is_ok();
-        if endpoint.is_guessed && !is_listening() {
+        if endpoint.is_absent() {
             return Ok(Self::default());
         }
 
@@ -141,19 +183,14 @@ impl Encoder {
         self.value.is_some()
     }
 
-    /// Encodes a key. A string needs no quotes, since `-k kim` is what users type.
+    pub(super) fn has_key_schema(&self) -> bool {
+        self.key.is_some()
+    }
+
     pub(super) fn key<'a>(&self, key: &'a [u8]) -> Result<Cow<'a, [u8]>> {
-        let Some(subject) = &self.key else {
-            return Ok(key.into());
-        };
-        let as_string = |error| {
-            let quoted = str::from_utf8(key).map(|text| serde_json::Value::from(text).to_string());
-            quoted
-                .ok()
-                .and_then(|json| subject.encode(json.as_bytes()).ok())
-                .ok_or(error)
-        };
-        subject.encode(key).or_else(as_string).map(Cow::from)
+        self.key.as_ref().map_or(Ok(key.into()), |subject| {
+            subject.encode_key(key).map(Cow::from)
+        })
     }
 
     pub(super) fn value<'a>(&self, json: &'a [u8]) -> Result<Cow<'a, [u8]>> {
@@ -189,6 +226,18 @@ impl Subject {
         })
     }
 
+    /// Encodes a key. A string needs no quotes, since `-k kim` is what users type.
+    fn encode_key(&self, key: &[u8]) -> Result<Vec<u8>> {
+        let as_string = |error| {
+            let quoted = str::from_utf8(key).map(|text| serde_json::Value::from(text).to_string());
+            quoted
+                .ok()
+                .and_then(|json| self.encode(json.as_bytes()).ok())
+                .ok_or(error)
+        };
+        self.encode(key).or_else(as_string)
+    }
+
     fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
         let json = str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
         let mut bytes = self.prefix.clone();
@@ -205,7 +254,7 @@ impl Subject {
 }
 
 impl Decoder {
-    /// Creates a decoder, which asks the registry only when a record has a schema's id.
+    /// Creates a decoder, which asks the registry nothing until it gets a record.
     pub(super) fn new(cluster: &Cluster, url: Option<&str>, topic: &str) -> Result<Self> {
         let endpoint = cluster.endpoint(&REGISTRY, url);
         let registry = endpoint
@@ -218,13 +267,23 @@ impl Decoder {
             settings.is_key = is_key;
             Reader::new(topic, registry.clone(), settings, false)
         };
+        let subject = format!("{topic}-value");
+        let of_lookup = registry.clone();
+        let has_subject = move || of_lookup.is_some_and(|it| it.version(&subject, None).is_ok());
         Ok(Self {
+            has_subject: LazyCell::new(Box::new(has_subject)),
             key: reader(true),
             value: reader(false),
             is_named: endpoint.is_some_and(|endpoint| !endpoint.is_guessed),
             is_absent: Cell::new(false),
             has_warned: Cell::new(false),
         })
+    }
+
+    /// Tells whether the record's value is plain although its topic has a schema, so that the
+    /// topic's consumers will stop at it.
+    pub(super) fn lacks_schema(&self, record: &ConsumerRecord) -> bool {
+        record.value.is_some() && !has_schema(record) && *self.has_subject
     }
 
     /// Returns the key as one line of JSON, or `None` if it has no schema.

@@ -12,7 +12,7 @@ use ottla_service::terminal::escape;
 use serde_json::{Value, json};
 
 use super::cluster::{ClusterOptions, describe_topic, while_reachable};
-use super::records::{Records, reader_config};
+use super::records::{Ranges, Records, reader_config};
 use super::schemas::Decoder;
 use super::{Output, Result, message, time};
 use crate::outages;
@@ -26,15 +26,16 @@ Usage: ottla tail TOPIC [-n COUNT] [--since TIME] [-f] [OPTION]...
 
 Prints the last committed records of all partitions, the oldest first: the key
 and a tab if there is one, then the value. A record with a schema is shown as
-JSON. It creates no topic, and joins no group.
+JSON, and one that lacks its topic's schema is marked. It joins no group.
 
   ottla tail orders --since 1h -f
 
-  -n, --count COUNT       The number of records; 10 unless --since is given.
+  -n, --count COUNT       The number of records; 10 unless a start is given.
   --from-beginning        All records.
   --since TIME            An age such as 15m, or 2027-01-03T09:00:00+09:00.
   -f, --follow            Goes on with new records, until Ctrl-C.
   -p, --partition INDEX   Only this partition.
+  --offset OFFSET         Begins at this offset of the partition.
   -v, --verbose           Begins with the time, partition, offset and headers.
   -o, --output json       Prints each record as a line of JSON.
   --raw                   Prints only the values, into a pipe as they are stored.
@@ -63,6 +64,8 @@ struct Options {
     follow: bool,
     #[arg(short, long, value_name = "INDEX")]
     partition: Option<i32>,
+    #[arg(long, conflicts_with_all = ["from_beginning", "since"], value_parser = clap::value_parser!(i64).range(0..))]
+    offset: Option<i64>,
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
@@ -80,6 +83,8 @@ struct Printer<'a> {
     out: BufWriter<StdoutLock<'static>>,
     is_terminal: bool,
     has_printed: bool,
+    /// Whether a record without its topic's schema has been reported.
+    has_warned: bool,
 }
 
 fn run(options: Options) -> Result<()> {
@@ -112,12 +117,20 @@ fn run(options: Options) -> Result<()> {
         return Err(format!("{name} has no partition {index}"));
     }
 
+    if options.offset.is_some() && indexes.len() > 1 {
+        return Err(format!(
+            "{name} has {} partitions: --offset needs -p INDEX",
+            indexes.len()
+        ));
+    }
+
     let mut printer = Printer {
         options: &options,
         decoder: Decoder::new(&cluster, options.schema_registry.as_deref(), name)?,
         out: BufWriter::new(io::stdout().lock()),
         is_terminal: io::stdout().is_terminal(),
         has_printed: false,
+        has_warned: false,
     };
     let records = Records {
         topic: &topic,
@@ -125,11 +138,20 @@ fn run(options: Options) -> Result<()> {
         config,
     };
 
-    let is_unlimited = options.from_beginning || options.since.is_some();
+    let is_unlimited =
+        options.from_beginning || options.since.is_some() || options.offset.is_some();
     let count = options.count.or((!is_unlimited).then_some(COUNT_DEFAULT));
     let ranges = wait(while_reachable(async {
         let mut ranges = records.ranges(&admin, &indexes).await?;
-        if let Some(count) = count {
+        if let Some(offset) = options.offset {
+            start_at(&mut ranges, name, offset)?;
+            if let Some(count) = count {
+                records
+                    .read_first(&ranges, count, &mut |record| printer.print(record))
+                    .await?;
+                return Ok(ranges);
+            }
+        } else if let Some(count) = count {
             ranges = records.last(&ranges, count).await?;
         }
         records
@@ -151,12 +173,28 @@ fn run(options: Options) -> Result<()> {
     if !printer.has_printed && count != Some(0) {
         eprintln!(
             "{name} has no committed records{}.",
-            if options.since.is_some() {
+            if options.offset.is_some() {
+                " from there on"
+            } else if options.since.is_some() {
                 " since then"
             } else {
                 ""
             }
         );
+    }
+    Ok(())
+}
+
+/// Lets the range of the only partition begin at `offset`.
+fn start_at(ranges: &mut Ranges, topic: &str, offset: i64) -> Result<()> {
+    for (index, range) in ranges {
+        if !(range.start..=range.end).contains(&offset) {
+            return Err(format!(
+                "{topic}-{index} has no offset {offset}: its committed records begin at {} and end before {}",
+                range.start, range.end
+            ));
+        }
+        range.start = offset;
     }
     Ok(())
 }
@@ -178,7 +216,23 @@ impl Printer<'_> {
         } else {
             self.to_text(record)?
         };
-        check(writeln!(self.out, "{}", escape(&line)))
+        check(writeln!(self.out, "{}", escape(&line)))?;
+
+        let is_marked = self.options.verbose || self.options.output.is_json();
+        if !is_marked && !self.options.raw && !self.has_warned && self.decoder.lacks_schema(record)
+        {
+            self.has_warned = true;
+            let ConsumerRecord {
+                topic,
+                partition,
+                offset,
+                ..
+            } = record;
+            eprintln!(
+                "WARN {topic}-{partition} at offset {offset} lacks the schema of {topic}-value: -v marks all such records"
+            );
+        }
+        Ok(())
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -193,9 +247,14 @@ impl Printer<'_> {
                 .iter()
                 .map(|(key, value)| format!(" {}={}", text(Some(key)), text(value.as_deref())));
             let time = time::format(record.timestamp);
+            let mark = if self.decoder.lacks_schema(record) {
+                " (lacks the schema)"
+            } else {
+                ""
+            };
             _ = write!(
                 line,
-                "{time} {}@{}{}\t",
+                "{time} {}@{}{mark}{}\t",
                 record.partition,
                 record.offset,
                 String::from_iter(headers)
@@ -238,8 +297,13 @@ impl Printer<'_> {
         let headers = Value::from_iter(headers.iter().map(
             |(key, value)| json!({"key": json_of(Some(key)), "value": json_of(value.as_deref())}),
         ));
+        let mark = if self.decoder.lacks_schema(record) {
+            r#","lacks_schema":true"#
+        } else {
+            ""
+        };
         Ok(format!(
-            r#"{{"topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp},"key":{key},"value":{value},"headers":{headers}}}"#
+            r#"{{"topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp},"key":{key},"value":{value},"headers":{headers}{mark}}}"#
         ))
     }
 }

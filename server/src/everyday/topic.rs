@@ -357,7 +357,11 @@ async fn delete(admin: &mut Admin, names: &[String], confirmation: &Confirmation
 
 /// Waits briefly until the number of the topic's partitions that each broker knows `is_current`,
 /// so that a script's next command sees the change.
-async fn await_propagation(admin: &mut Admin, name: &str, is_current: impl Fn(usize) -> bool) {
+pub(super) async fn await_propagation(
+    admin: &mut Admin,
+    name: &str,
+    is_current: impl Fn(usize) -> bool,
+) {
     let all_know = async {
         for broker in admin.describe_cluster().await.ok()?.brokers {
             while !is_current(
@@ -517,7 +521,7 @@ fn total(values: &HashMap<TopicPartition, i64>, topic: &TopicDescription) -> Opt
 }
 
 /// Returns the replication factor. A partition that is being moved has more replicas than that.
-fn replicas(topic: &TopicDescription) -> usize {
+pub(super) fn replicas(topic: &TopicDescription) -> usize {
     topic
         .partitions
         .iter()

@@ -1,5 +1,7 @@
 //! The command line of `ottla test`, which is checked before anything starts.
 
+use std::path::Path;
+
 use ottla_node::controller::names;
 use ottla_service::options::{self, Overrides};
 
@@ -28,6 +30,8 @@ pub(super) struct Options {
     pub overrides: Overrides,
     #[arg(long)]
     pub(crate) keep: bool,
+    #[arg(long, value_name = "DIR")]
+    pub(crate) apply: Option<String>,
     #[arg(last = true)]
     pub command: Vec<String>,
 }
@@ -65,6 +69,10 @@ impl Options {
             options.users.iter().map(|user| &user.name).collect(),
         )?;
 
+        if let Some(folder) = &options.apply {
+            options.with.extend(services_for(Path::new(folder)));
+        }
+
         if options.command.is_empty() && arguments.last().is_some_and(|last| last == "--") {
             return Err("a command must follow --, as in ottla test -- pytest".into());
         }
@@ -84,6 +92,22 @@ impl Options {
     pub(super) fn wants(&self, part: &str) -> bool {
         self.with.iter().any(|name| name == part)
     }
+}
+
+/// Returns the services that a pipeline's folder needs. Each of them may use the registry.
+fn services_for(folder: &Path) -> impl Iterator<Item = String> {
+    let needs = [
+        ("schemas", "registry"),
+        ("registry.properties", "registry"),
+        ("connectors", "registry connect"),
+        ("sql", "registry sql"),
+        ("lake", "registry lake"),
+        ("captures", "registry lake"),
+    ];
+    let needed = needs
+        .into_iter()
+        .filter(move |(name, _)| folder.join(name).exists());
+    needed.flat_map(|(_, services)| services.split(' ').map(str::to_owned))
 }
 
 /// Fails if a name occurs twice among the values of the command-line option `option`.

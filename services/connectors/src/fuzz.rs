@@ -3,6 +3,15 @@
 /// The fuzz targets, with names that are unique in the workspace. A target panics on a bug.
 pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
     #[cfg(feature = "native")]
+    ("http_template", |bytes| {
+        use ottla_connect_api::{Record, SchemaAndValue};
+        let text = String::from_utf8_lossy(bytes);
+        let data = SchemaAndValue::schemaless(&*text);
+        let record = Record::new("topic", data.clone()).with_key(data);
+        _ = crate::http::template::UrlTemplate::parse(&text)
+            .and_then(|url| url.fill(&record, true));
+    }),
+    #[cfg(feature = "native")]
     ("jdbc_url", |bytes| {
         crate::jdbc::url::parse_any(&String::from_utf8_lossy(bytes));
     }),
@@ -34,6 +43,7 @@ mod tests {
         br#"[1:2]={"[1,2]",NULL,"a\"b"}"#,
         br#""a"=>"1", "b"=>NULL"#,
         b"(-1.50e3,2)",
+        b"https://h:1/${topic}/${a.b}?k=${key}",
         br"enum('a b','\'') NOT NULL DEFAULT (`f`(1)) ON UPDATE CURRENT_TIMESTAMP(3)",
     ];
 

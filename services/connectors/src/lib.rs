@@ -1,4 +1,4 @@
-//! The built-in connectors: datagen, JDBC, change data capture, MirrorMaker 2 and S3.
+//! The built-in connectors: datagen, JDBC, change data capture, HTTP, MirrorMaker 2 and S3.
 
 #![forbid(unsafe_code)]
 #![warn(unreachable_pub)]
@@ -11,6 +11,8 @@ mod capture;
 mod database;
 mod datagen;
 pub mod fuzz;
+#[cfg(feature = "native")]
+mod http;
 #[cfg(feature = "native")]
 mod jdbc;
 #[cfg(feature = "native")]
@@ -58,6 +60,8 @@ pub fn connectors() -> Vec<Arc<dyn Connector>> {
         Arc::new(capture::PostgresCapture),
         #[cfg(feature = "native")]
         Arc::new(s3::S3Sink),
+        #[cfg(feature = "native")]
+        Arc::new(http::HttpSink),
         #[cfg(feature = "native")]
         Arc::new(slow::SlowSink),
     ]

@@ -19,6 +19,15 @@ const SETTINGS: [(&str, &str); 7] = [
     ("errors", "table"),
 ];
 
+impl Capture {
+    /// Returns the settings that the capture was given, without those that every capture has.
+    pub(crate) fn chosen_settings(&self) -> RawSettings {
+        let mut chosen = self.settings.clone();
+        chosen.retain(|key, _| SETTINGS.iter().all(|(fixed, _)| fixed != key));
+        chosen
+    }
+}
+
 impl Lake {
     /// Registers the change data capture `name`, so that each topic that `ottla capture` fills for
     /// it gets an Iceberg table with the settings `given`. Writing resumes for any tables from an

@@ -37,6 +37,13 @@ pub const COMMANDS: &[Command] = &[Command {
 /// The keys of its commands, for `--help` and `ottla config`.
 pub const TABLES: &[ottla_service::Table] = &[keys::TABLE];
 
+/// Checks one setting of a table, for a command that has not contacted the lake yet.
+pub fn check_table_setting(key: &str, value: &str) -> Result<(), String> {
+    let own = [(key.to_owned(), value.to_owned())].into();
+    let checked = settings::TableSettings::new(&settings::RawSettings::new(), &own);
+    checked.map(drop).map_err(|(_, why)| why)
+}
+
 /// Runs `ottla lake`: a client subcommand if the arguments name one, and otherwise the server.
 fn run(arguments: &[String]) -> Result<(), String> {
     client::run(arguments).unwrap_or_else(|| server::run(arguments))

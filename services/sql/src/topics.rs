@@ -22,7 +22,7 @@ pub fn of_commands(service_id: &str) -> String {
 /// Tells whether a topic is internal to the brokers or to a service such as Connect, the schema
 /// registry or SQL. Such a topic is listed only on request, and never written or deleted by a
 /// statement.
-pub(crate) fn is_internal(topic: &str) -> bool {
+pub fn is_internal(topic: &str) -> bool {
     const NAMES: [&str; 5] = [
         "_schemas",
         "connect-configs",

@@ -55,6 +55,10 @@ pub fn views(given: &Given) -> Outcome {
     run(unittest("env", "views erasure")?, given.limit)
 }
 
+pub fn pipelines(given: &Given) -> Outcome {
+    run(unittest("env", "applying webhooks")?, given.limit)
+}
+
 /// TPC-H on two servers, and then further generated views.
 pub fn views_deep(given: &Given) -> Outcome {
     readers()?;

@@ -61,6 +61,7 @@ pub(super) fn plugin() -> ConverterPlugin {
 struct JsonConverter {
     mapping: Mapping,
     envelopes: bool,
+    is_envelope_optional: bool,
     /// The schema of `schema.content`.
     content: Option<Schema>,
     texts: Cache<Schema, String>,
@@ -87,6 +88,7 @@ impl JsonConverter {
         Ok(Self {
             mapping,
             envelopes,
+            is_envelope_optional: config.originals().contains_key(super::OPTIONAL_ENVELOPE),
             content,
             texts: Cache::new(capacity),
             schemas: Cache::new(capacity),
@@ -126,10 +128,17 @@ impl JsonConverter {
         let (schema, payload) = match (self.envelopes, self.content.clone()) {
             (false, _) => (None, bytes),
             (true, Some(schema)) => (Some(schema), bytes),
-            (true, None) => {
-                let (schema, payload) = open_envelope(bytes)?.ok_or_else(missing_envelope_error)?;
-                (self.read_schema(schema)?, payload)
-            }
+            (true, None) => match open_envelope(bytes) {
+                Ok(Some((schema, payload))) => (self.read_schema(schema)?, payload),
+                _ if self.is_envelope_optional && self.role == Role::Key => {
+                    let binary = |_| Value::Bytes(Bytes::copy_from_slice(bytes));
+                    let key = str::from_utf8(bytes).map_or_else(binary, Value::from);
+                    return Ok(SchemaAndValue::schemaless(key));
+                }
+                Ok(None) if self.is_envelope_optional => (None, bytes),
+                Ok(None) => return Err(missing_envelope_error()),
+                Err(error) => return Err(error.into()),
+            },
         };
         let value = self.mapping.decode(schema.as_ref(), payload)?;
         Ok(SchemaAndValue { schema, value })

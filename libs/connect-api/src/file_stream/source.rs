@@ -22,6 +22,8 @@ const ENCODING: &str = "ottla.encoding";
 /// The subject of the warning about an unterminated last line, shown after `UNFINISHED_MS`.
 const UNFINISHED: &str = "last line";
 const UNFINISHED_MS: i64 = 2000;
+/// The subject of the warning about a file that does not exist.
+const MISSING: &str = "missing file";
 const FINGERPRINT: &str = "ottla_fingerprint_v1";
 
 /// The source connector that turns each line of a file into a record, like Kafka's
@@ -265,22 +267,23 @@ impl SourceTask for FileSourceTask {
                 return Ok(records);
             }
 
-            match self.follower.fill() {
+            let filled = self.follower.fill();
+            let is_missing =
+                matches!(&filled, Err(error) if error.kind() == io::ErrorKind::NotFound);
+            if std::mem::replace(&mut self.was_missing, is_missing) != is_missing {
+                let waiting = format!("{} does not exist. The task waits for it.", self.name());
+                self.follower
+                    .context
+                    .warn(MISSING, is_missing.then_some(waiting));
+            }
+
+            match filled {
                 Ok(true) => {}
                 Ok(false) => {
                     self.report_unfinished_line();
                     return Ok(records);
                 }
-                // A retriable error is logged, and once is enough.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    let is_known = std::mem::replace(&mut self.was_missing, true);
-                    let waiting = format!("{} is not there. The task waits for it.", self.name());
-                    return if is_known {
-                        Ok(records)
-                    } else {
-                        Err(Error::retriable(waiting))
-                    };
-                }
+                Err(_) if is_missing => return Ok(records),
                 Err(error) => return Err(file_error("read", self.name(), &error)),
             }
         }

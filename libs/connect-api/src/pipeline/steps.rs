@@ -44,6 +44,16 @@ impl Steps {
         }
     }
 
+    /// Lets the worker's `JsonConverter` take records without an envelope, for a sink that needs no
+    /// schema. A converter that the connector names keeps its rules.
+    pub fn make_envelopes_optional(&mut self) {
+        let converters = self.converters.iter_mut().flatten();
+        for step in converters.filter(|step| step.is_inherited) {
+            let key = crate::converters::OPTIONAL_ENVELOPE;
+            step.settings.insert(key.to_owned(), "true".to_owned());
+        }
+    }
+
     /// Sets `key` for every transform and converter that has no value for it.
     fn set_default(&mut self, key: &str, value: &str) {
         let transforms = self

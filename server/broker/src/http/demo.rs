@@ -1,8 +1,12 @@
 //! `/console/api/demo`: sample orders through all parts, for `ottla demo` and the console's button.
 //!
-//! Each step is a request to a part with the visitor's own login. The demo knows its connectors
-//! by a mark and its query by its text. A topic is the demo's only while one of those uses it.
+//! The demo is the folder `server/demo`, which a child process applies. Each step is a request to a
+//! part with the visitor's own login. The demo knows its connectors by a mark and its query by its
+//! text. A topic is the demo's only while one of those uses it.
 
+use std::io;
+use std::os::fd::OwnedFd;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +15,12 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
 use ottla_process::tasks::spawn;
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use super::console::{ConsoleState, Error, json};
-use super::parts;
+use super::parts::{self, DEMO_RELAY};
 use super::rights::Rights;
 
 const SOURCE: &str = "ottla-demo-shop";
@@ -100,50 +106,48 @@ impl Demo {
             )));
         }
 
-        self.call(
-            Method::PUT,
-            &format!("connect/connectors/{SOURCE}/config"),
-            source_config(),
-        )
-        .await?;
+        let applied = self.apply_folder().await;
+        applied.map_err(|error| conflict(format!("the demo cannot be applied: {error}")))?
+    }
 
-        let subject = format!("registry/subjects/{ORDERS}-value/versions");
-        let has_begun = || async {
-            let status = self
-                .get(&format!("connect/connectors/{SOURCE}/status"))
-                .await?;
-            let failure = status["tasks"][0]["trace"]
-                .as_str()
-                .map(|trace| conflict(format!("{SOURCE} has failed: {trace}")));
-            failure.map_or(Ok(()), Err)?;
-            Ok(self.get(&subject).await?.is_array() && self.is_listed("TOPICS", ORDERS).await?)
-        };
-        wait_until("the first order", has_begun).await?;
-        self.sql(&format!("CREATE STREAM IF NOT EXISTS {ORDERS} WITH (KAFKA_TOPIC='{ORDERS}', KEY_FORMAT='KAFKA', VALUE_FORMAT='AVRO');")).await?;
+    /// Has the program with the services apply the demo's folder. It writes each request as a line
+    /// of JSON, `[METHOD, PATH, BODY]`, and reads the outcome as another.
+    async fn apply_folder(&self) -> io::Result<Result<(), Error>> {
+        let binary = self
+            .console
+            .parts
+            .binary
+            .get()
+            .ok_or(io::ErrorKind::Unsupported)?;
+        let (socket, of_child) = std::os::unix::net::UnixStream::pair()?;
+        let child = Command::new(&binary.path)
+            .args(["demo", DEMO_RELAY])
+            .stdin(OwnedFd::from(of_child))
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()?;
 
-        // The lake keeps every record, so each window's totals are written only once it has closed.
-        self.sql(&format!(
-            "CREATE TABLE IF NOT EXISTS {SALES} WITH (KAFKA_TOPIC='{SALES}') AS \
-             SELECT item, AS_VALUE(item) AS product, FROM_UNIXTIME(WINDOWSTART) AS since, \
-             COUNT(*) AS orders, SUM(quantity) AS sold \
-             FROM {ORDERS} WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 1 SECOND) \
-             GROUP BY item EMIT FINAL;"
-        ))
-        .await?;
-        self.call(
-            Method::POST,
-            "lake/tables",
-            json!({ "topic": SALES, "settings": { "commit.ms": "10000" } }),
-        )
-        .await?;
+        socket.set_nonblocking(true)?;
+        let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
+        let mut lines = BufReader::new(reader).lines();
+        let mut last_status = None;
+        while let Some(line) = lines.next_line().await? {
+            let (method, path, body): (String, String, Value) = serde_json::from_str(&line)?;
+            let outcome = self
+                .call(method.parse().map_err(io::Error::other)?, &path, body)
+                .await;
+            last_status = outcome.as_ref().err().map(|error| error.status);
+            let outcome = json!(outcome.map_err(|error| error.message));
+            writer.write_all(format!("{outcome}\n").as_bytes()).await?;
+        }
 
-        self.call(
-            Method::PUT,
-            &format!("connect/connectors/{SINK}/config"),
-            sink_config(),
-        )
-        .await
-        .map(drop)
+        let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await??;
+        if output.status.success() {
+            return Ok(Ok(()));
+        }
+        let status = last_status.unwrap_or(StatusCode::CONFLICT);
+        let message = String::from_utf8_lossy(&output.stderr);
+        Ok(Err(Error::new(status, "demo_failed", message.trim())))
     }
 
     /// Looks up which connectors and SQL query of `ottla demo` already exist, and whether a user's
@@ -301,15 +305,10 @@ impl Demo {
         }))
     }
 
-    /// Runs statements on the SQL server with `auto.offset.reset=earliest`, and returns its JSON
-    /// response.
+    /// Runs statements on the SQL server, and returns its JSON response.
     async fn sql(&self, statements: &str) -> Result<Value, Error> {
-        self.call(
-            Method::POST,
-            "sql/ksql",
-            json!({ "ksql": statements, "streamsProperties": { "auto.offset.reset": "earliest" } }),
-        )
-        .await
+        self.call(Method::POST, "sql/ksql", json!({ "ksql": statements }))
+            .await
     }
 
     /// Sends a GET through the console's proxy to the service that `path` begins with. Returns null
@@ -383,56 +382,4 @@ async fn wait_until<F: Future<Output = Result<bool, Error>>>(
 /// Creates a 409 error with the code `demo_failed`.
 fn conflict(message: String) -> Error {
     Error::new(StatusCode::CONFLICT, "demo_failed", message)
-}
-
-/// Returns the configuration of the demo's Datagen connector, which generates about five sample
-/// orders a second for five hours.
-fn source_config() -> Value {
-    let field = |name, kind, drawn| json!({ "name": name, "type": { "type": kind, "arg.properties": drawn } });
-    let fields = [
-        field("id", "long", json!({ "iteration": { "start": 1 } })),
-        field(
-            "item",
-            "string",
-            json!({ "options": ["coffee", "latte", "tea", "cake", "bread"] }),
-        ),
-        field(
-            "quantity",
-            "int",
-            json!({ "range": { "min": 1, "max": 5 } }),
-        ),
-        field(
-            "city",
-            "string",
-            json!({ "options": ["서울", "부산", "제주", "Prague"] }),
-        ),
-    ];
-
-    json!({
-        MARK: "1",
-        "connector.class": "DatagenConnector",
-        "kafka.topic": ORDERS,
-        "schema.string": json!({ "type": "record", "name": "Order", "fields": fields }).to_string(),
-        "schema.keyfield": "id",
-        "max.interval": "400",
-        "iterations": "90000",
-        "key.converter": "org.apache.kafka.connect.storage.StringConverter",
-        "value.converter": "io.confluent.connect.avro.AvroConverter",
-        // With more, the slow sink would leave some unread for minutes, and count as stopped.
-        "topic.creation.default.partitions": "1",
-        "topic.creation.default.replication.factor": "-1",
-    })
-}
-
-/// Returns the configuration of the demo's deliberately slow sink connector.
-fn sink_config() -> Value {
-    json!({
-        MARK: "1",
-        "connector.class": "SlowSinkConnector",
-        "topics": ORDERS,
-        "work.ms": "600",
-        "consumer.override.max.poll.records": "2",
-        "key.converter": "org.apache.kafka.connect.storage.StringConverter",
-        "value.converter": "io.confluent.connect.avro.AvroConverter",
-    })
 }

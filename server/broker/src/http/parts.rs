@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use tokio::time::timeout;
 use super::console::{ConsoleState, Error};
 use super::lake;
 use super::rights::Rights;
+use super::topics::CompileSchema;
 use crate::lag::Endpoint;
 use crate::security::warning::Reach;
 
@@ -50,6 +52,8 @@ const PARTS: [(&str, &str, &str); 4] = [
 /// The timeout for the headers of a part's response. Connect takes up to 90 s; the body of a query
 /// may never end.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The option with which `ottla demo` applies its folder through the node that has started it.
+pub const DEMO_RELAY: &str = "--through-parent";
 /// The request headers that are forwarded to a part. Cookies and `Origin` are not.
 const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
 
@@ -64,13 +68,28 @@ pub struct Parts {
     /// The ports of each part that `ottla up` has started, and who can reach them.
     ports: Arc<[OnceLock<Vec<(Reach, u16)>>; PARTS.len()]>,
     /// The settings with the trust store for the parts' certificates.
-    keys: Keys,
-    bodies: Arc<Bodies>,
+    pub(super) keys: Keys,
+    pub(super) bodies: Arc<Bodies>,
+    pub(super) binary: Arc<OnceLock<Binary>>,
     /// Has a receiver for each part whose start the node waits for.
     pub(crate) starting: watch::Sender<()>,
 }
 
+/// The abilities that the program around a node lends it, since this crate has no services.
+#[derive(Debug)]
+pub struct Binary {
+    /// The program that has the services' commands.
+    pub path: PathBuf,
+    /// `None` in a build without the registry's client.
+    pub compile_schema: Option<CompileSchema>,
+}
+
 impl Parts {
+    /// Lends the node the abilities of its program.
+    pub fn set_binary(&self, binary: Binary) {
+        _ = self.binary.set(binary);
+    }
+
     /// Returns the configuration keys that set the URLs of the proxied services.
     pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
         PARTS.into_iter().map(|(_, key, _)| key)
@@ -94,6 +113,7 @@ impl Parts {
             ports: Arc::default(),
             keys,
             bodies: Arc::default(),
+            binary: Arc::default(),
             starting: watch::Sender::default(),
         })
     }
@@ -138,7 +158,7 @@ impl Parts {
     }
 
     /// Returns the name and the listener URL of each service that `ottla up` starts.
-    pub(crate) fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
+    pub fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
         PARTS
             .iter()
             .zip(&*self.listeners)
@@ -186,7 +206,7 @@ pub(super) struct Upstream<'a> {
     name: &'static str,
     /// The command that starts it.
     command: &'static str,
-    endpoint: &'a Endpoint,
+    pub(super) endpoint: &'a Endpoint,
 }
 
 /// Handles `/console/api/{*path}` by proxying the request to the service that the path names.

@@ -192,6 +192,11 @@ impl AdmittedClient {
         })
     }
 
+    /// Returns the offset of the metadata that [`Self::ask`] sees.
+    pub(crate) fn metadata_offset(&self) -> i64 {
+        self.security.published().offset
+    }
+
     /// Tells whether the client has all permissions, whatever the ACLs say.
     pub(crate) fn is_unlimited(&self) -> bool {
         self.ask(|access| access.is_unlimited())
@@ -279,24 +284,31 @@ impl AdmittedClient {
     /// `node`, with the client's credentials. Returns `None` if brokers require a client
     /// certificate, or the address is unknown.
     pub(crate) fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
-        let settings = self.security.settings();
-        let published = self.security.published();
-        if !self.has_tunnels() {
+        if !self.may_tunnel() {
             return None;
         }
+        self.address_of(node).zip(self.dialer())
+    }
 
-        let (host, port) = cluster_view::endpoint(&published.image, node, &settings.front)?;
-        let dialer = Dialer {
+    /// Returns the address that the broker `node` advertises to this client.
+    pub(crate) fn address_of(&self, node: i32) -> Option<Target> {
+        let image = &self.security.published().image;
+        let (host, port) = cluster_view::endpoint(image, node, &self.security.settings().front)?;
+        let port = port.try_into().ok()?;
+        Some(Target { host, port })
+    }
+
+    /// Returns a dialer that logs in to other brokers as this client. Returns `None` if they
+    /// require the client's certificate, whose key this node lacks.
+    pub(crate) fn dialer(&self) -> Option<Dialer> {
+        let settings = self.security.settings();
+        if settings.of(&settings.front).needs_certificate() {
+            return None;
+        }
+        Some(Dialer {
             tls: settings.tunnel.clone(),
             login: self.credentials.clone().map(Source::Fixed),
-        };
-        Some((
-            Target {
-                host,
-                port: port.try_into().ok()?,
-            },
-            dialer,
-        ))
+        })
     }
 }
 

@@ -153,8 +153,10 @@ async fn authorize_request(
         verdict => verdict?,
     }
 
-    let is_validation = head.uri.path().starts_with("/connector-plugins/");
-    if !head.method.is_safe() && !is_validation && !request.lacks_rights {
+    let path = head.uri.path();
+    let is_check = path.starts_with("/connector-plugins/")
+        || head.method == "POST" && path.ends_with("/config/differences");
+    if !head.method.is_safe() && !is_check && !request.lacks_rights {
         caller.audit_change(&format!(
             "{} {target}{}",
             head.method,

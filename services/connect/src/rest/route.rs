@@ -3,7 +3,7 @@
 use ottla_formats::json::Json;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use super::{ConfigWriteKind, OffsetsChange, Operation, Request, RestError, body};
+use super::{ConfigWriteKind, OffsetsChange, Operation, Patch, Request, RestError, body};
 use crate::job::Job;
 use crate::stores::config::{RestartOptions, TargetState};
 
@@ -29,6 +29,8 @@ pub(crate) enum Query {
     Connectors(Option<(bool, bool)>),
     Info(String),
     Config(String),
+    /// Lists the keys in which a configuration differs from the stored one, secrets included.
+    Differences(String, Patch),
     Status(Job),
     Tasks(String),
     Topics(String),
@@ -185,6 +187,10 @@ fn match_connector_route(
     let operation = match (method, rest) {
         ("GET", []) => return Ok(Some(Route::Query(Query::Info(name)))),
         ("GET", ["config"]) => return Ok(Some(Route::Query(Query::Config(name)))),
+        ("POST", ["config", "differences"]) => {
+            let given = body::parse_patch(&request.json()?)?;
+            return Ok(Some(Route::Query(Query::Differences(name, given))));
+        }
         ("GET", ["status"]) => return Ok(Some(Route::Query(Query::Status(Job::connector(&name))))),
         ("GET", ["tasks"]) => return Ok(Some(Route::Query(Query::Tasks(name)))),
         ("GET", ["tasks", number, "status"]) => {

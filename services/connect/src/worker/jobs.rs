@@ -552,7 +552,11 @@ impl JobSlot {
             self.agreed = stores.state.status.changes;
             return;
         }
-        if !is_news && !io.is_due(self.reported_at.plus_ms(REPAIR_MS)) {
+        let warns_more = self
+            .reported
+            .as_ref()
+            .is_some_and(|last| last.warnings.len() < warnings.len());
+        if !is_news && !warns_more && !io.is_due(self.reported_at.plus_ms(REPAIR_MS)) {
             return;
         }
         if is_news && state != State::Failed {

@@ -41,6 +41,11 @@ impl Worker {
             }
             Query::Info(name) => Response::json(200, &self.connector_info(name)?),
             Query::Config(name) => Response::json(200, &self.connector_info(name)?.config),
+            Query::Differences(name, given) => {
+                let stored = &self.connector(name)?.config;
+                let differs = |key: &&String| stored.get(*key) != given[*key].as_ref();
+                Response::json(200, &Vec::from_iter(given.keys().filter(differs)))
+            }
             Query::Status(Job {
                 connector,
                 task: None,

@@ -51,7 +51,14 @@ async fn list(
         .filter(|topic| allowed.contains(topic.as_str()));
     let tables = topics
         .filter_map(|topic| service.describe(topic, readable.contains(&**topic), &extents, &url));
+    let mut captures = json!({});
+    if caller.is_administrator().await? {
+        for (name, capture) in &lake.state.read().captures {
+            captures[name] = json!(capture.chosen_settings());
+        }
+    }
     let body = json!({
+        "captures": captures,
         "tables": Json::from_iter(tables),
         "catalog": lake.catalog_url.as_deref().unwrap_or("builtin"),
         "warehouse": lake.home.warehouse.name(),
@@ -270,6 +277,8 @@ impl Service {
             "state": if entry.is_removed { Phase::Removed } else { status.state },
             "mode": status.mode.as_ref().or(settings.get("mode")),
             "settings": settings,
+            "own_settings": entry.settings,
+            "is_captured": entry.table.is_some(),
             "rows": status.rows,
             "files": status.files,
             "bytes": status.bytes,

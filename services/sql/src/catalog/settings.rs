@@ -6,10 +6,14 @@ use ottla_streams::StreamsConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::format::Format;
+use crate::values::SessionZone;
 use crate::{Error, ErrorKind, Result};
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
 /// The setting by which a user asserts that all sides of a join use the same partitioner.
+/// The dialect and the time zone of a view's query, in place of those of the session.
+pub const VIEW_DIALECT: &str = "ottla.sql.view.dialect";
+pub const VIEW_TIME_ZONE: &str = "ottla.sql.view.time.zone";
 const COPARTITIONED: &str = "ottla.sql.join.copartitioned";
 pub(crate) const TABLE_ROWS: &str = "ottla.join.table.rows";
 pub(crate) const CLOCK_DELAY: &str = "ottla.watermarks.clock.delay.ms";
@@ -32,6 +36,7 @@ enum ValidValues {
     From(i64),
     OneOf(&'static [&'static str]),
     Format,
+    TimeZone,
     Text,
 }
 
@@ -76,6 +81,8 @@ const KNOWN: &[(&str, ValidValues)] = &[
 /// go straight to Streams, so no query stores them. None is an address, a login, a file or an id.
 const OF_ONE_QUERY: &[(&str, ValidValues)] = &[
     (COPARTITIONED, ValidValues::Boolean),
+    (VIEW_DIALECT, ValidValues::OneOf(&["ksql", "postgres"])),
+    (VIEW_TIME_ZONE, ValidValues::TimeZone),
     (SINK_ORDERED, ValidValues::Boolean),
     (TABLE_ROWS, ValidValues::OneOf(&["as_of_event", "current"])),
     (
@@ -167,7 +174,10 @@ impl Settings {
             ValidValues::OneOf(words) if words.contains(&&*folded) => Ok(folded),
             ValidValues::OneOf(words) => Err(format!("one of {}", words.join(", "))),
             ValidValues::Format => Ok(Format::named(&folded)?.name().to_owned()),
-            ValidValues::Text => Ok(value.to_owned()),
+            ValidValues::TimeZone if SessionZone::named(value).is_none() => {
+                Err("a time zone such as 'Asia/Seoul'".to_owned())
+            }
+            ValidValues::TimeZone | ValidValues::Text => Ok(value.to_owned()),
         };
         let value = checked
             .map_err(|wanted| Error::invalid(format!("'{key}' is {wanted}, not '{value}'.")))?;

@@ -4,9 +4,9 @@ use serde_json::{Value as Json, json};
 
 use super::{Executor, Found, Host, Permission};
 use crate::bounded::Options;
-use crate::catalog::{Column, PersistentQuery, Role, Source};
+use crate::catalog::{Column, PersistentQuery, Role, Source, VIEW_DIALECT, VIEW_TIME_ZONE};
 use crate::entity::{self, explained, fields};
-use crate::syntax::{Name, Select, SourceKind, Statement};
+use crate::syntax::{Dialect, Name, Select, SourceKind, Statement};
 use crate::{Error, Notice};
 
 impl<H: Host> Executor<'_, H> {
@@ -119,6 +119,12 @@ impl<H: Host> Executor<'_, H> {
         description["queryType"] = "PERSISTENT".into();
         description["state"] = self.state(query).into();
         description["overriddenProperties"] = Json::from_iter(query.settings.iter());
+        if let Some((Dialect::Postgres, zone, _)) = query.view.as_ref().map(|view| view.session()) {
+            description["overriddenProperties"][VIEW_DIALECT] = "postgres".into();
+            if let Some(zone) = zone.as_deref().filter(|zone| *zone != "UTC") {
+                description["overriddenProperties"][VIEW_TIME_ZONE] = zone.into();
+            }
+        }
         if let Some(status) = self.host.status(query) {
             let error = |(ms, message)| json!({"timestamp": ms, "errorMessage": message, "type": "UNKNOWN"});
             description["queryErrors"] = status.errors.into_iter().map(error).collect();

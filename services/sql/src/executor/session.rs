@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use crate::catalog::Settings;
+use crate::catalog::{VIEW_DIALECT, VIEW_TIME_ZONE};
 use crate::functions::SessionFacts;
 use crate::syntax::{self, CustomTypes, Dialect, Select, Show, Statement};
 use crate::{Error, Result};
@@ -60,11 +61,21 @@ impl Session {
             Some((select, false)) => Ok(Body::Select(select)),
             Some((select, true)) => Ok(Body::Explain(select)),
             None => {
-                let mut statement = syntax::parse_in(&text, types, self.dialect)?;
+                let dialect = match self.settings.get(VIEW_DIALECT) {
+                    Some("postgres") => Dialect::Postgres,
+                    Some(_) => Dialect::Ksql,
+                    None => self.dialect,
+                };
+                let mut statement = syntax::parse_in(&text, types, dialect)?;
                 if let Statement::Create(create) = &mut statement
                     && let Some(view) = &mut create.view
                 {
-                    view.zone = self.facts.variables.get("timezone").cloned();
+                    let of_session = self.facts.variables.get("timezone").map(String::as_str);
+                    view.zone = self
+                        .settings
+                        .get(VIEW_TIME_ZONE)
+                        .or(of_session)
+                        .map(str::to_owned);
                 }
                 Ok(Body::Other(statement))
             }
