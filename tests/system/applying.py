@@ -17,7 +17,7 @@ SHOP = {
     "quotas.csv": "user,client-id,ip,key,value\nteam,<default>,,producer_byte_rate,1048576\n",
     "topics/orders.properties": "partitions=2\nretention.ms=86400000\n",
     "schemas/money.avsc": '{"type": "record", "name": "Money", "fields": [{"name": "won", "type": "int"}]}',
-    "schemas/menu-value.avsc": '{"type": "record", "name": "Dish", "fields": [{"name": "p", "type": "Money"}]}',
+    "schemas/menu-value.avsc": '{"type": "record", "name": "D", "fields": [{"name": "p", "type": "Money"}]}',
     "schemas/menu-value.properties": "compatibility=FULL\nreference.Money=money\n",
     "sql/a.sql": "-- It reads a stream of a later file.\n"
     "CREATE MATERIALIZED VIEW revenue AS SELECT item, SUM(won) AS won FROM orders GROUP BY 1;\n",
@@ -120,7 +120,11 @@ class Applying(unittest.TestCase):
             ("sql/z.sql", "DROP STREAM orders;", "z.sql:1: a pipeline says what exists"),
             ("schemas/z.proto", 'syntax = "proto3";\nmessage {', "z.proto:2:"),
             ("connectors/z.properties", "connector.class=FileStreamSink\nfile=${UNSET}", "z.properties:2:"),
-            ("connectors/z.json", '{"connector.class": "SlowSink",\n"topics": "a",\n"work.ms": "x"}', "z.json:3:"),
+            (
+                "connectors/z.json",
+                '{"connector.class": "SlowSink",\n"topics": "a",\n"work.ms": "x"}',
+                "z.json:3:",
+            ),
             ("lake/orders.properties", "\nkeep=some", "orders.properties:2: keep"),
             ("lake/odrers.properties", "", "there is no topic odrers"),
             ("acls.csv", SHOP["acls.csv"] + "\nUser:a,Allow,Reed,Topic,t,,", "acls.csv:4: operation"),
@@ -155,9 +159,13 @@ class Applying(unittest.TestCase):
         first.ottla("lake", "add", "DAILY", "--keep", "latest")
 
         exported = first.export("shop")
-        names = "captures/shop.properties connectors/capture-shop.properties lake/DAILY.properties sql/daily.sql"
+        names = (
+            "captures/shop.properties connectors/capture-shop.properties lake/DAILY.properties sql/daily.sql"
+        )
         self.assertEqual(sorted(texts(exported)), names.split())
-        write(exported, {name: text.replace(source.port, other.port) for name, text in texts(exported).items()})
+        write(
+            exported, {name: text.replace(source.port, other.port) for name, text in texts(exported).items()}
+        )
         self.copy(exported, second)
         until("the view has the row", lambda: second.rows("SELECT * FROM daily;") == ["2026-03-02,7"])
         for topic in ("DAILY", "capture.shop.public.sales"):
@@ -171,7 +179,11 @@ class Applying(unittest.TestCase):
         self.assertEqual([it["topic"] for it in topics], ["LARGE", "REVENUE", "orders"])
 
         broker, http = address(), address()
-        keys = [f"listeners=PLAINTEXT://{broker}", f"ottla.http.listeners={http}", "ottla.zookeeper.listeners="]
+        keys = [
+            f"listeners=PLAINTEXT://{broker}",
+            f"ottla.http.listeners={http}",
+            "ottla.zookeeper.listeners=",
+        ]
         keys += [f"sql.listeners=http://{address()}", f"sql.ottla.sql.postgres.listener={address()}"]
         up = [OTTLA, "up", "--without", "registry,connect,lake", *(f"--override={key}" for key in keys)]
         has(place.run(*up, "--apply", "missing", code=1), "missing: cannot be read")

@@ -147,7 +147,9 @@ class Posts(unittest.TestCase):
         records = [{"key": "k", "value": {"b": 1, "a": "x y"}, "partition": 1}, {"key": 7, "partition": 1}]
         response = produce("proxied", "json", {"records": records})
         self.assertEqual(response.headers["Content-Type"], "application/vnd.kafka.v2+json")
-        self.assertEqual([(it["partition"], it["offset"]) for it in response.json()["offsets"]], [(1, 0), (1, 1)])
+        self.assertEqual(
+            [(it["partition"], it["offset"]) for it in response.json()["offsets"]], [(1, 0), (1, 1)]
+        )
         binary = {"records": [{"value": base64.b64encode(b"\xff").decode()}]}
         produce("proxied/partitions/1", "binary", binary).raise_for_status()
         found = [(it.key(), it.value()) for it in read(self.node, "proxied")]
@@ -184,7 +186,7 @@ class Posts(unittest.TestCase):
         self.assertEqual((mended.key(), mended.value()[5:], mended.timestamp()[1]), (b"\xff", b"\x04", 5))
         self.assertEqual(mended.headers(), [("h", b"1"), ("n", None)])
         self.assertEqual((tombstone.key(), tombstone.value()), (b"gone", None))
-        has(ottla("! echo '{\"key\":\"a\"}' | ottla produce mended -i json OPTIONS"), "line 1", "value")
+        has(ottla('! echo \'{"key":"a"}\' | ottla produce mended -i json OPTIONS'), "line 1", "value")
 
 
 class Clusters(unittest.TestCase):
@@ -299,7 +301,9 @@ class Sinks(unittest.TestCase):
     def test_a_file_source_says_that_it_waits_for_its_file(self) -> None:
         self.addCleanup(self.worker.clear)
         path = self.node.place.path / "late.log"
-        name = self.worker.put("late", {"connector.class": "FileStreamSource", "file": str(path), "topic": "l"})
+        name = self.worker.put(
+            "late", {"connector.class": "FileStreamSource", "file": str(path), "topic": "l"}
+        )
         until("it warns", lambda: "late.log does not exist" in self.connector("status", name))
         path.write_text("line\n")
         until("the warning is gone", lambda: "warns" not in self.connector("status", name))
@@ -325,7 +329,9 @@ class Whole(unittest.TestCase):
             HAVING COUNT(*) % 3 > 0;""")
         config = {"connector.class": "HttpSinkConnector", "topics": "TOTALS", "request.method": "PUT"}
         config |= {"http.api.url": endpoint.url + "/${key}", "http.request.timeout.ms": "500"}
-        requests.put(f"{worker.url}/connectors/out/config", json=config, timeout=PATIENCE_S).raise_for_status()
+        requests.put(
+            f"{worker.url}/connectors/out/config", json=config, timeout=PATIENCE_S
+        ).raise_for_status()
 
         def deliver(hook: str) -> None:
             until("the hook is acknowledged", lambda: post(node, "hooks", hook).ok)
