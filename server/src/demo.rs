@@ -51,7 +51,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
         #[cfg(feature = "apply")]
         return crate::everyday::pipeline::apply_through_parent(FOLDER);
         #[cfg(not(feature = "apply"))]
-        return Err(crate::commands::unknown("apply"));
+        return Err("this binary was built without `ottla apply`, which the demo needs".to_owned());
     }
 
     let Options { remove, node } = options::parse(DEMO.name, arguments)?;

@@ -220,7 +220,7 @@ fn no_module_of_a_node_imports_a_higher_one() {
 fn no_room_of_the_server_imports_a_higher_one() {
     const ROOMS: &str =
         "sync system logging memory store remote security driver lag listeners http node console";
-    const COMMANDS: &str = "help name_service output outages child port data_folder default_cluster java_options s3 serve join=serve recover parts lag rest everyday demo capture format certs keys tools up streams_demos classes \
+    const COMMANDS: &str = "help name_service output outages child port data_folder default_cluster java_options s3 parts lag rest everyday serve join=serve recover demo capture format certs keys tools up streams_demos classes \
         scripts=classes testing completions install container commands cli";
     report(
         &[

@@ -103,10 +103,75 @@ class Applying(unittest.TestCase):
         exported = first.export("exported")
         names = {*SHOP, "sql/types.sql", "sql/orders.sql", "sql/large.sql", "sql/revenue.sql"}
         names ^= {"sql/a.sql", "sql/b.sql", "connectors/hook.json", "connectors/hook.properties"}
-        self.assertEqual(set(texts(exported)), names)
+        # LARGE still has the retention that its source had when it was made.
+        self.assertEqual(set(texts(exported)), names | {"topics/LARGE.properties"})
         has(texts(exported)["connectors/hook.properties"], "password=${HOOK_CONNECTION_PASSWORD}")
         first.ottla("apply", exported, "--dry-run")
         self.copy(exported, self.cluster())
+
+    def test_a_result_keeps_its_retention_and_follows_its_sources(self) -> None:
+        first = self.cluster()
+        shop = first.place.path / "shop"
+        script = """
+            CREATE STREAM pay (item STRING, won INT)
+                WITH (KAFKA_TOPIC='pay', VALUE_FORMAT='JSON', RETENTION_MS=2592000000);
+            CREATE STREAM big WITH (RETENTION_MS=864000000) AS SELECT * FROM pay;
+            CREATE STREAM north AS SELECT item FROM pay;
+            CREATE TABLE hourly AS SELECT item, COUNT(*) FROM pay WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY item;
+            CREATE MATERIALIZED VIEW paid AS SELECT item, SUM(won) AS won FROM pay GROUP BY 1;
+            CREATE MATERIALIZED VIEW star AS SELECT * FROM paid;"""
+        topics = {"topics/pay.properties": "partitions=1", "topics/product-changelog.properties": ""}
+        write(shop, {"sql/a.sql": script} | topics)
+        first.ottla("apply", shop)
+        first.ottla("apply", shop, "--dry-run")
+        first.put("pay", '{"item":"tea","won":5}')
+
+        write(shop, {"sql/a.sql": script.replace("864000000", "3600000")})
+        has(first.ottla("apply", shop, code=1), "BIG: retention.ms from 864000000 to 3600000. This may lose")
+        write(shop, {"sql/a.sql": script.replace("'pay'", "'product-changelog'")})
+        has(first.ottla("apply", shop, code=1), "has the topic pay", "Nothing was changed")
+        write(shop, {"sql/a.sql": script.replace("AS won", "AS won, COUNT(*) AS n")})
+        first.ottla("apply", shop)
+        until("the star has the column", lambda: first.rows("SELECT * FROM star;") == ["tea,5,1"])
+        first.ottla("apply", shop, "--dry-run")
+
+        for topic in ("NORTH", "BIG"):
+            first.ottla("topic", "set", topic, "retention.ms=-1")
+        exported = first.export("exported")
+        files = texts(exported)
+        self.assertEqual({it for it in files if "topics/" in it}, {*topics, "topics/NORTH.properties"})
+        has(files["topics/NORTH.properties"], "retention.ms=-1")
+        has(files["sql/big.sql"], "RETENTION_MS=-1")
+        first.ottla("apply", exported, "--dry-run")
+        self.copy(exported, self.cluster())
+
+    def test_a_schema_keeps_its_contract_and_a_sink_its_keys(self) -> None:
+        first = self.cluster()
+        rule = {"name": "short", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "true"}
+        record = '{"type": "record", "name": "%s", "fields": [{"name": "id", "type": "int"}]}'
+        files = {
+            "schemas/z.avsc": record % "Z",
+            "schemas/z.properties": f"ruleSet={json.dumps({'domainRules': [rule]})}\n"
+            'metadata={"properties": {"owner": "kim"}}',
+            "schemas/a.avsc": record % "A",
+            "schemas/lines-value.avsc": '["Z", "A"]',
+            "schemas/lines-value.properties": "reference.Z=z\nreference.A=a\n",
+            "connectors/lines.properties": "connector.class=FileStreamSource\nfile=lines.txt\ntopic=lines",
+            "connectors/hook.properties": "connector.class=HttpSinkConnector\ntopics=nothing\n"
+            "http.api.url=http://127.0.0.1:1/hooks/kQzXbWcV1234TfSgRhPi\nheaders=x-functions-key: tulip42",
+        }
+        write(first.place.path / "shop", files)
+        first.ottla("apply", "shop")
+        first.ottla("apply", "shop", "--dry-run")
+
+        exported = first.export("exported")
+        self.assertEqual(set(texts(exported)), set(files))
+        has(texts(exported)["schemas/z.properties"], "domainRules", "kim")
+        has(texts(exported)["schemas/lines-value.properties"], files["schemas/lines-value.properties"])
+        lacks(texts(exported)["connectors/hook.properties"], "kQzX", "tulip42")
+        second = self.cluster()
+        second.environment |= {"HOOK_HEADERS": "tulip43", "HOOK_HTTP_API_URL": "kQzXbWcV1234TfSgRhPj"}
+        self.copy(exported, second)
 
     def test_a_fault_is_named_before_anything_changes(self) -> None:
         cluster = self.cluster()
@@ -125,6 +190,8 @@ class Applying(unittest.TestCase):
                 '{"connector.class": "SlowSink",\n"topics": "a",\n"work.ms": "x"}',
                 "z.json:3:",
             ),
+            ("connectors/z.properties", "http.api.url=http://h/${PATH}", "the shell's own variable"),
+            ("sql/b.sql", SHOP["sql/b.sql"].replace("'JSON'", "'JSON', RETENTION_MS=5"), "Keep one"),
             ("lake/orders.properties", "\nkeep=some", "orders.properties:2: keep"),
             ("lake/odrers.properties", "", "there is no topic odrers"),
             ("acls.csv", SHOP["acls.csv"] + "\nUser:a,Allow,Reed,Topic,t,,", "acls.csv:4: operation"),

@@ -161,6 +161,14 @@ class Posts(unittest.TestCase):
         id_ = produce("dishes", "avro", dish | {"value_schema": DISH}).json()["value_schema_id"]
         produce("dishes", "avro", dish | {"value_schema_id": id_}).raise_for_status()
         self.assertEqual([it.value() for it in read(self.node, "dishes")], [id_.to_bytes(5) + b"\x02"] * 2)
+        self.assertEqual(produce("dishes", "avro", dish | {"value_schema_id": 9999}).status_code, 422)
+
+        # Avro's JSON has a character for each byte, also where those would be valid base64.
+        blob = {"value_schema": '["string", "bytes"]', "records": [{"value": {"bytes": "test"}}]}
+        produce("blobs/", "avro", blob).raise_for_status()
+        options = ["-b", self.node.broker, "--schema-registry", self.registry]
+        post(self.node, "blobs", self.place.run(OTTLA, "tail", "blobs", *options)).raise_for_status()
+        self.assertEqual([it.value()[5:] for it in read(self.node, "blobs")], [b"\x02\x08test"] * 2)
 
     def test_tail_finds_the_record_without_the_schema_and_produce_sends_it_again(self) -> None:
         def ottla(line: str) -> str:

@@ -80,6 +80,65 @@ pub fn is_secret_key(key: &str) -> bool {
         || (words.len().saturating_sub(following_max)..=words.len()).any(has_end)
 }
 
+/// Finds the secrets in a connector's setting, as ordered byte ranges that do not overlap.
+pub fn secrets_in(key: &str, value: &str) -> Vec<Range<usize>> {
+    if is_secret_key(key) {
+        return Vec::from_iter(Some(0..value.len()));
+    }
+    let mut ranges = passwords_in(value);
+    let guessed = match words_of(key).last().map(String::as_str) {
+        Some("headers") => keys_in_headers(value),
+        Some("url") if value.trim_start().starts_with("http") => keys_in_url(value),
+        _ => Vec::new(),
+    };
+    for range in guessed {
+        if ranges
+            .iter()
+            .all(|it| it.end <= range.start || range.end <= it.start)
+        {
+            ranges.push(range);
+        }
+    }
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges
+}
+
+/// Finds the values of the HTTP headers that hold a key, by their names or by their looks. Each API
+/// has its own name for that header.
+fn keys_in_headers(headers: &str) -> Vec<Range<usize>> {
+    let key = |header: &str| {
+        let (name, value) = header.split_once(':')?;
+        let value = value.trim();
+        let is_placeholder = value.starts_with("${") && value.find('}') == Some(value.len() - 1);
+        let is_key = name.trim().to_ascii_lowercase().ends_with("key")
+            || value.split([' ', '.', ',', ':', '=']).any(is_random);
+        headers
+            .substr_range(value)
+            .filter(|_| is_key && !is_placeholder)
+            .map(Range::from)
+    };
+    headers.split(['|', '\n']).filter_map(key).collect()
+}
+
+/// Finds the random parts of a URL's path and query, which are the only key of most webhooks.
+fn keys_in_url(url: &str) -> Vec<Range<usize>> {
+    let parts = url.split(['/', '?', '&', '=', '@']).skip(3);
+    let keys = parts.filter(|part| is_random(part) && !part.contains(['$', ',']));
+    keys.filter_map(|key| url.substr_range(key).map(Range::from))
+        .collect()
+}
+
+/// Tells whether a text looks generated: it is a UUID, or has a long run of mixed characters.
+fn is_random(text: &str) -> bool {
+    let is_mixed = |run: &str| {
+        run.contains(|it: char| it.is_ascii_digit())
+            || run.bytes().filter(u8::is_ascii_uppercase).count() > 5
+    };
+    let mut runs = text.split(|letter: char| !letter.is_ascii_alphanumeric());
+    runs.clone().map(str::len).eq([8, 4, 4, 4, 12])
+        || runs.any(|run| run.len() >= 16 && is_mixed(run))
+}
+
 /// Splits a key into lower-case words, at non-letters and at camel-case boundaries.
 fn words_of(key: &str) -> Vec<String> {
     let mut words = Vec::<String>::new();
@@ -325,6 +384,39 @@ mod tests {
         ] {
             let mut value = marked.replace(['«', '»'], "");
             for range in passwords_in(&value.clone()).into_iter().rev() {
+                value.insert(range.end, '»');
+                value.insert(range.start, '«');
+            }
+            assert_eq!(value, marked);
+        }
+    }
+
+    #[test]
+    fn the_keys_of_an_http_sink_are_found_by_their_looks() {
+        for (key, marked) in [
+            (
+                "headers",
+                "Accept: a/b|x-functions-key: «a»|X-Team:«3f9a1c07b2d84e65a0»|X-Key: ${key}",
+            ),
+            (
+                "headers",
+                "Authorization: «Bearer 3f9a1c07b2d84e65a0»|X-Source: shop",
+            ),
+            (
+                "http.api.url",
+                "https://h/services/T01/B02/«kQzXbWcVdUeTfSgRhPiOjNaM»",
+            ),
+            (
+                "http.api.url",
+                "https://h/«0b1c2d3e-0000-4000-8000-123456789abc»?sig=«a»",
+            ),
+            (
+                "http.api.url",
+                "http://abcdefgh12345678.test/orders-2026-10-01/createCustomerOrder/${key}",
+            ),
+        ] {
+            let mut value = marked.replace(['«', '»'], "");
+            for range in secrets_in(key, &value.clone()).into_iter().rev() {
                 value.insert(range.end, '»');
                 value.insert(range.start, '«');
             }

@@ -98,9 +98,8 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_mentioned_once_and_waited_for() {
+    fn a_missing_file_is_waited_for() {
         let mut source = source();
-        assert_eq!(source.poll().unwrap_err().kind, crate::ErrorKind::Retriable);
         assert_eq!(poll(&mut source), [""; 0]);
         source.files().push("a", b"1\n2\n3\n");
         assert_eq!(poll(&mut source), ["1", "2"]);

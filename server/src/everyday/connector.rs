@@ -225,13 +225,14 @@ impl Worker {
             self.client
                 .call("POST", "connectors", &request)
                 .map_err(in_file)?;
-            let position = self.sink_position(&name, &request["config"]);
+            let is_sink = ["topics", "topics.regex"]
+                .iter()
+                .any(|key| !request["config"][key].is_null());
+            let offsets = is_sink
+                .then(|| self.call("GET", &name, "/offsets").ok())
+                .flatten();
             self.report_start(&name, "Added")?;
-            if let Some(position) = position {
-                say(&format!(
-                    "It goes on at {position}, where an earlier {name} has stopped. `ottla connector reset` begins again."
-                ));
-            }
+            say_inherited_offsets(&name, &offsets.unwrap_or_default());
             Ok(())
         } else if may_replace {
             self.client
@@ -243,29 +244,6 @@ impl Worker {
                 "the connector {name} exists: --replace changes its settings"
             ))
         }
-    }
-
-    /// Describes the offsets that a new sink has inherited from an earlier one of its name.
-    fn sink_position(&self, name: &str, config: &Value) -> Option<String> {
-        const SHOWN: usize = 3;
-        config.get("topics").or(config.get("topics.regex"))?;
-        let offsets = self.call("GET", name, "/offsets").ok()?;
-        let describe = |entry: &Value| {
-            let topic = entry["partition"]["kafka_topic"].as_str()?;
-            let offset = entry["offset"]["kafka_offset"]
-                .as_i64()
-                .filter(|offset| *offset > 0)?;
-            Some(format!(
-                "offset {offset} of {topic}-{}",
-                entry["partition"]["kafka_partition"]
-            ))
-        };
-        let mut places = Vec::from_iter(offsets["offsets"].as_array()?.iter().filter_map(describe));
-        if places.len() > SHOWN {
-            let more = format!("{} more", places.len() - SHOWN);
-            places.splice(SHOWN.., [more]);
-        }
-        (!places.is_empty()).then(|| places.join(", "))
     }
 
     /// Deletes a connector's offsets, for which it has to stop, and gives it its former state.
@@ -413,6 +391,33 @@ pub(super) fn warnings(status: &Value) -> impl Iterator<Item = &str> {
     let instances = [&status["connector"]].into_iter().chain(tasks(status));
     let all = instances.filter_map(|instance| instance["warnings"].as_array());
     all.flatten().filter_map(Value::as_str)
+}
+
+/// Says which `offsets` a new sink has inherited from an earlier one of its name, if any.
+pub(super) fn say_inherited_offsets(name: &str, offsets: &Value) {
+    const SHOWN: usize = 3;
+    let describe = |entry: &Value| {
+        let topic = entry["partition"]["kafka_topic"].as_str()?;
+        let offset = entry["offset"]["kafka_offset"]
+            .as_i64()
+            .filter(|offset| *offset > 0)?;
+        Some(format!(
+            "offset {offset} of {topic}-{}",
+            entry["partition"]["kafka_partition"]
+        ))
+    };
+    let entries = offsets["offsets"].as_array().into_iter().flatten();
+    let mut places = Vec::from_iter(entries.filter_map(describe));
+    if places.len() > SHOWN {
+        let more = format!("{} more", places.len() - SHOWN);
+        places.splice(SHOWN.., [more]);
+    }
+    if !places.is_empty() {
+        say(&format!(
+            "It goes on at {}, where an earlier {name} has stopped. `ottla connector reset` begins again.",
+            places.join(", ")
+        ));
+    }
 }
 
 pub(super) fn has_failed(status: &Value) -> bool {

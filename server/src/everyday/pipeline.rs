@@ -143,7 +143,7 @@ fn apply(options: &Options) -> Result<ExitCode> {
         run().map_err(|error| {
             let made = pluralize(done, "step");
             format!(
-                "{summary}: {error}\nThe plan has stopped after {made}. The same command goes on."
+                "{summary}: {error}\nThe plan has stopped after {made}. Mend that, and apply it again."
             )
         })?;
     }
@@ -173,7 +173,7 @@ impl Pipeline {
     /// Reads all kinds of files, and reports the first fault of each kind.
     fn read(folder: &Folder) -> Result<Self> {
         let mut faults = Vec::new();
-        let pipeline = Self {
+        let mut pipeline = Self {
             acls: noting(&mut faults, acls::read(folder)),
             quotas: noting(&mut faults, quotas::read(folder)),
             topics: noting(&mut faults, topics::read(folder)),
@@ -182,6 +182,12 @@ impl Pipeline {
             sql: noting(&mut faults, sql::read(folder)),
             lake: noting(&mut faults, lake::read(folder)),
         };
+        for (topic, ms, place) in pipeline.sql.retentions() {
+            noting(
+                &mut faults,
+                topics::add_retention(&mut pipeline.topics, topic, ms, place),
+            );
+        }
         if faults.is_empty() {
             Ok(pipeline)
         } else {

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_auth::Keys;
-use ottla_broker::http::topics::{CompileSchema, Encode, SchemaSource};
+use ottla_broker::http::topics::{CompileSchema, Encode, JsonForm, SchemaSource};
 use ottla_formats::codec::Codec;
 use ottla_formats::registry::{Definition, Error, ErrorKind, HttpRegistry, Registry, Settings};
 use ottla_formats::topic::{self, Reader};
 use ottla_formats::wire::{self, SchemaId};
+use ottla_formats::{DataError, ParsedSchema};
 use ottla_kafka::ConsumerRecord;
 use ottla_service::terminal::escape;
 
@@ -83,7 +84,7 @@ pub(super) fn client(endpoint: &Endpoint, timeout: Duration) -> Result<HttpRegis
     )
 }
 
-fn compile_for_node(source: SchemaSource) -> Result<Arc<Encode>> {
+fn compile_for_node(source: SchemaSource) -> std::result::Result<Arc<Encode>, Error> {
     let SchemaSource {
         subject,
         id,
@@ -107,18 +108,19 @@ fn compile_for_node(source: SchemaSource) -> Result<Arc<Encode>> {
         keys,
         is_guessed: false,
     };
-    let registry = client(&endpoint, PATIENCE)?.for_caller(source.headers);
+    let unusable = |why| ErrorKind::Refused.because(why);
+    let registry = client(&endpoint, PATIENCE)
+        .map_err(unusable)?
+        .for_caller(source.headers);
 
-    let definition = registry.schema(SchemaId::Id(id), Some(&subject));
-    let definition =
-        definition.map_err(|error| format!("the schema {id} cannot be fetched: {error}"))?;
-    let subject = Subject::new(subject, id, definition, &registry)?;
-    let encode = if is_key {
-        Subject::encode_key
-    } else {
-        Subject::encode
-    };
-    Ok(Arc::new(move |json: &[u8]| encode(&subject, json)))
+    let definition = registry.schema(SchemaId::Id(id), Some(&subject))?;
+    let parsed = registry.parse(&definition)?;
+    let subject = Subject::of_parsed(subject, id, definition, &parsed).map_err(unusable)?;
+    Ok(Arc::new(move |json: &[u8], form| match form {
+        JsonForm::Standard => subject.encode_standard(json),
+        JsonForm::Shown if is_key => subject.encode_key(json),
+        JsonForm::Shown => subject.encode(json),
+    }))
 }
 
 /// Tells whether a record's value begins with a schema's id.
@@ -202,15 +204,22 @@ impl Encoder {
 
 impl Subject {
     fn new(name: String, id: i32, definition: Definition, registry: &HttpRegistry) -> Result<Self> {
-        let unusable =
-            |error: &dyn ToString| format!("the schema of {name}: {}", error.to_string());
-        let parsed = registry
-            .parse(&definition)
-            .map_err(|error| unusable(&error))?;
+        let parsed = registry.parse(&definition);
+        let parsed = parsed.map_err(|error| format!("the schema of {name}: {error}"))?;
+        Self::of_parsed(name, id, definition, &parsed)
+    }
+
+    fn of_parsed(
+        name: String,
+        id: i32,
+        definition: Definition,
+        parsed: &ParsedSchema,
+    ) -> Result<Self> {
         let mut options = Settings::default().options.exact();
         options.validate_json = true;
 
-        let codec = Codec::new(&parsed, options).map_err(|error| unusable(&error))?;
+        let codec = Codec::new(parsed, options);
+        let codec = codec.map_err(|error| format!("the schema of {name}: {error}"))?;
 
         let mut prefix = Vec::new();
         wire::prefix(SchemaId::Id(id), &mut prefix);
@@ -239,17 +248,24 @@ impl Subject {
     }
 
     fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
-        let json = str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
+        let text = str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
         let mut bytes = self.prefix.clone();
-        let encoded = self.codec.encode_shown(json, &mut bytes).or_else(|error| {
-            // Avro's own JSON, as kafka-avro-console-consumer prints it, has bytes as characters.
-            bytes.truncate(self.prefix.len());
-            self.codec
-                .from_json(json.as_bytes(), &mut bytes)
-                .map_err(|_| error)
-        });
-        encoded.map_err(|error| format!("it does not fit the schema of {}: {error}", self.name))?;
-        Ok(bytes)
+        match self.codec.encode_shown(text, &mut bytes) {
+            Ok(()) => Ok(bytes),
+            // Such as the lines of kafka-avro-console-consumer.
+            Err(error) => self.encode_standard(json).map_err(|_| self.misfit(&error)),
+        }
+    }
+
+    /// Encodes the JSON of the format's own specification.
+    fn encode_standard(&self, json: &[u8]) -> Result<Vec<u8>> {
+        let mut bytes = self.prefix.clone();
+        let encoded = self.codec.from_json(json, &mut bytes);
+        encoded.map(|()| bytes).map_err(|error| self.misfit(&error))
+    }
+
+    fn misfit(&self, error: &DataError) -> String {
+        format!("it does not fit the schema of {}: {error}", self.name)
     }
 }
 

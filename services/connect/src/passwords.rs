@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 pub(crate) use ottla_auth::secrets::HIDDEN;
-use ottla_auth::secrets::{is_secret_key, passwords_in};
+use ottla_auth::secrets::secrets_in;
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::{Catalogue, Properties};
 
@@ -50,10 +50,10 @@ impl PasswordKeys {
     /// Returns the sorted, disjoint byte ranges of the secrets in the value of the setting `key`,
     /// for masking. A config provider's `${…}` placeholder is not a secret.
     fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
-        let mut ranges = if self.0.iter().any(|known| known == key) || is_secret_key(key) {
+        let mut ranges = if self.0.iter().any(|known| known == key) {
             Vec::from_iter(Some(0..value.len()))
         } else {
-            passwords_in(value)
+            secrets_in(key, value)
         };
         ranges.retain(|range| !range.is_empty() && !is_placeholder(value[range.clone()].trim()));
         ranges

@@ -19,7 +19,7 @@ pub use self::query::PersistentQuery;
 pub(crate) use self::query::{Creation, Purpose, RETENTION_MS_DEFAULT, SinkOrder};
 pub(crate) use self::rebuild::Rebuild;
 pub(crate) use self::settings::{CLOCK_DELAY, OFFSET_RESET, TABLE_ROWS};
-pub use self::settings::{Settings, VIEW_DIALECT, VIEW_TIME_ZONE};
+pub use self::settings::{COMPACTION_LAG_MS, Settings, VIEW_DIALECT, VIEW_TIME_ZONE};
 pub use self::source::{Column, Source};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
 pub(crate) use self::source::{Role, SourceWindow, TimestampColumn};

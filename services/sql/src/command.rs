@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use ottla_client::ConsumerRecord;
 use serde::{Deserialize, Serialize};
 
+pub use self::create::named_retention_ms;
 use crate::catalog::{PersistentQuery, Settings, Source};
 use crate::format::registered::Registration;
 use crate::format::{RawRecord, Registry};

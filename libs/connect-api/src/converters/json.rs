@@ -129,6 +129,8 @@ impl JsonConverter {
             (false, _) => (None, bytes),
             (true, Some(schema)) => (Some(schema), bytes),
             (true, None) => match open_envelope(bytes) {
+                // Plain JSON may have these two fields too, such as a database's schema by name.
+                Ok(Some(([b'"', ..], _))) if self.is_envelope_optional => (None, bytes),
                 Ok(Some((schema, payload))) => (self.read_schema(schema)?, payload),
                 _ if self.is_envelope_optional && self.role == Role::Key => {
                     let binary = |_| Value::Bytes(Bytes::copy_from_slice(bytes));

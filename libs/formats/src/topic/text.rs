@@ -78,6 +78,16 @@ fn write_struct(out: &mut Writer, schema: &Schema, values: &[Value]) {
         (Some(ANY), Some(Value::String(json))) => out.raw(json),
         (Some(ONE_OF | "io.confluent.connect.avro.Union"), _) => {
             match fields.find(|(_, value)| !value.is_null()) {
+                // Base64 alone would be read back as the union's string.
+                Some((member, Value::Bytes(bytes)))
+                    if member.name() == "bytes"
+                        && schema.fields().iter().any(|it| it.name() == "string") =>
+                {
+                    out.begin_object();
+                    out.key(member.name());
+                    out.base64(bytes);
+                    out.end_object();
+                }
                 Some((member, value)) => write(out, Some(member.schema()), value),
                 None => out.null(),
             }

@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use self::body::Posted;
 use self::limits::LimitsCache;
 use self::producers::{Outcome, Producers};
-pub use self::schemas::{CompileSchema, Encode, SchemaSource};
+pub use self::schemas::{CompileSchema, Encode, JsonForm, SchemaSource};
 use super::Web;
 use super::console::{self, ConsoleState};
 use super::visitors::ConnectionState;
@@ -63,6 +63,7 @@ pub(super) fn routes(web: &Web, console: &Arc<ConsoleState>) -> Router<Web> {
     };
     Router::new()
         .route("/topics/{topic}", post(produce))
+        .route("/topics/{topic}/", post(produce))
         .route("/topics/{topic}/partitions/{partition}", post(produce))
         .with_state(Arc::new(state))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_auth::secrets::{HIDDEN, is_secret_key, passwords_in};
+use ottla_auth::secrets::{HIDDEN, secrets_in};
 use ottla_base::change_events;
 use ottla_link::providers::property_line;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -14,7 +14,7 @@ use super::folder::{File, Folder, Settings, Texts, escape_name, escape_variables
 use super::services::{Api, Progress, START_MAX, Services, items, strings, text, until};
 use super::topics::{Defaults, Existing};
 use crate::everyday::connector::{
-    has_failed, is_running, parse_request, path, status_table, warnings,
+    has_failed, is_running, parse_request, path, say_inherited_offsets, status_table, warnings,
 };
 use crate::everyday::{Result, say};
 
@@ -144,6 +144,7 @@ impl Connector {
         };
 
         self.validate(services)?;
+        let is_new_sink = existing.is_null() && self.is_sink();
         Ok(Some(Step::new(summary, move || {
             let put = services.call(
                 Api::Connect,
@@ -152,6 +153,10 @@ impl Connector {
                 &json!(self.settings.values),
             );
             put.map_err(|why| self.settings.blame_mentioned(&why))?;
+            if is_new_sink {
+                let offsets = services.get(Api::Connect, &path(name, "/offsets"));
+                say_inherited_offsets(name, &offsets.unwrap_or_default());
+            }
             self.await_start(services)
         })))
     }
@@ -343,7 +348,7 @@ impl Exported {
                     .any(|it| class.contains(it))
             };
             writes(config, written, topic)
-                && config.get("value.converter").is_none_or(uses_registry)
+                && config.get("value.converter").is_some_and(uses_registry)
                 && !has(".auto.register.schemas", "false")
                 && !has(".use.latest.version", "true")
         })
@@ -367,10 +372,8 @@ fn secrets(key: &str, value: &str) -> Vec<Range<usize>> {
                 .match_indices(HIDDEN)
                 .map(|(start, _)| start..start + HIDDEN.len()),
         )
-    } else if is_secret_key(key) {
-        Vec::from_iter(Some(0..value.len()))
     } else {
-        passwords_in(value)
+        secrets_in(key, value)
     };
     let is_placeholder = |text: &str| {
         text.starts_with("${") && text.contains(':') && text.find('}') == Some(text.len() - 1)

@@ -117,30 +117,27 @@ fn collect(connection: &Connection, notes: &mut Vec<String>) -> Result<Texts> {
         ));
     }
 
-    let mut outputs = BTreeSet::new();
+    let (topics, names) = topics::fetch(connection)?;
+    let mut sql = sql::Exported::default();
     if present.contains(&Api::Sql) {
-        outputs = sql::export(connection, &mut texts)?;
+        sql = sql::export(&topics, connection, &mut texts)?;
     }
     if present.contains(&Api::Lake) {
         lake::export(connection, &mut texts)?;
     }
     if present.contains(&Api::Registry) {
-        let names = topics::list(connection)?
-            .into_iter()
-            .map(|topic| topic.name)
-            .collect();
         let is_made = |topic: &str| {
-            outputs.contains(topic)
+            sql.outputs.contains(topic)
                 || connectors.registers_schemas(topic)
-                || topics::is_internal(topic, &names)
+                || names.is_internal(topic)
         };
         schemas::export(is_made, connection, &mut texts)?;
     }
 
     let is_made = |name: &str, topic: &_, defaults: &_| {
-        outputs.contains(name) || connectors.makes_topic(name, topic, defaults)
+        sql.made.contains(name) || connectors.makes_topic(name, topic, defaults)
     };
-    topics::export(is_made, connection, &mut texts)?;
+    topics::export(&topics, is_made, &sql.retained, connection, &mut texts)?;
     Ok(texts)
 }
 

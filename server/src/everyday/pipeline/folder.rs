@@ -41,7 +41,7 @@ pub(super) struct File {
 pub(super) struct Settings {
     pub(super) path: String,
     pub(super) values: BTreeMap<String, String>,
-    lines: BTreeMap<String, usize>,
+    pub(super) lines: BTreeMap<String, usize>,
 }
 
 /// The texts to export, by their paths within the folder.
@@ -263,6 +263,7 @@ impl Settings {
         }
         let value = check_decoded(&key)
             .and(check_decoded(value))
+            .and(check_template(&key, value))
             .and_then(|()| expand(value));
         let value = value.map_err(|why| self.blame(&key, why))?;
         self.values.insert(key, value);
@@ -319,6 +320,23 @@ pub(super) fn variables(text: &str) -> impl Iterator<Item = (Range<usize>, &str)
             name.starts_with(|first: char| !first.is_ascii_digit()) && name.chars().all(is_legal);
         is_name.then_some((start..start + name.len() + 3, name))
     })
+}
+
+/// Refuses a variable that every shell has in a template of the HTTP sink, where it is more likely
+/// a column as SQL shows it. Any other such column is refused as a variable that is not set.
+fn check_template(key: &str, value: &str) -> Result<()> {
+    const OF_SHELLS: &str = "CI DISPLAY EDITOR HOME HOSTNAME LANG LANGUAGE LOGNAME MAIL NAME OS PATH \
+                             PWD SHELL TERM TZ USER USERNAME";
+    let is_ambiguous = |(range, name): &(Range<usize>, &str)| {
+        OF_SHELLS.split(' ').any(|it| it == *name) && !value[..range.start].ends_with('$')
+    };
+    match variables(value).find(is_ambiguous) {
+        Some((_, name)) if ["http.api.url", "headers"].contains(&key) => Err(format!(
+            "${{{name}}} would be the shell's own variable. The record's field is ${{{}}}",
+            name.to_lowercase()
+        )),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn environment_variable(name: &str) -> Result<String> {

@@ -9,18 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::Method;
 use ottla_formats::json::Json;
-use ottla_formats::registry::{Definition, ErrorKind, HttpRegistry, Registered, Registry as _};
+use ottla_formats::registry::{ErrorKind, HttpRegistry, Registry as _};
 use ottla_formats::{Format, ParsedSchema, Reference, SchemaError};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::Step;
 use super::folder::{File, Folder, Settings, Texts, escape_name, properties, unescape_name};
-use super::services::{Connection, text};
+use super::services::{Connection, items, text};
 use crate::everyday::{Result, check_decoded, message};
 
 const COMPATIBILITY: &str = "compatibility";
 const REFERENCE: &str = "reference.";
+/// The parts of a data contract beside its schema, as the registry's JSON.
+const CONTRACT: [&str; 2] = ["metadata", "ruleSet"];
 const DEFAULT_LEVEL: &str = "BACKWARD";
 const LEVELS: [&str; 7] = [
     "NONE",
@@ -44,7 +46,8 @@ struct Schema {
     path: String,
     stem: String,
     subject: String,
-    definition: Definition,
+    /// The body that registers it, without its references.
+    body: Value,
     /// The name of each reference, with the index of its schema.
     references: Vec<(String, usize)>,
     parsed: ParsedSchema,
@@ -78,8 +81,9 @@ pub(super) fn read(folder: &Folder) -> Result<Schemas> {
             let is_next = waiting
                 .iter()
                 .all(|earlier| subject_and_order(&earlier.stem).0 != subject);
-            match schemas.find_references(settings.get(&subject_and_order(&file.stem))) {
-                Ok(references) if is_next => schemas.add(file, subject, references)?,
+            let own = settings.get(&subject_and_order(&file.stem));
+            match schemas.find_references(own) {
+                Ok(references) if is_next => schemas.add(file, own, subject, references)?,
                 found => {
                     first_fault = first_fault.or(found.err());
                     waiting.push(file);
@@ -110,12 +114,14 @@ impl Schemas {
 
     fn read_level(&mut self, subject: Option<String>, settings: &Settings) -> Result<()> {
         let is_known = |key: &&String| {
-            *key == COMPATIBILITY || subject.is_some() && key.starts_with(REFERENCE)
+            *key == COMPATIBILITY
+                || subject.is_some()
+                    && (key.starts_with(REFERENCE) || CONTRACT.contains(&key.as_str()))
         };
         if let Some(key) = settings.values.keys().find(|key| !is_known(key)) {
             return Err(settings.blame(
                 key,
-                format!("the keys are {COMPATIBILITY}, and a schema's {REFERENCE}NAME"),
+                format!("the keys are {COMPATIBILITY}, and a schema's {REFERENCE}NAME, metadata and ruleSet"),
             ));
         }
         if let Some(level) = settings.get(COMPATIBILITY).map(str::to_uppercase) {
@@ -135,7 +141,10 @@ impl Schemas {
         let Some(settings) = settings else {
             return Ok(references);
         };
-        for (key, stem) in &settings.values {
+        // A registry tells schemas apart by the order of their references.
+        let mut lines = Vec::from_iter(&settings.values);
+        lines.sort_by_key(|(key, _)| settings.lines.get(*key));
+        for (key, stem) in lines {
             if let Some(name) = key.strip_prefix(REFERENCE) {
                 let index = self
                     .schemas
@@ -156,6 +165,7 @@ impl Schemas {
     fn add(
         &mut self,
         file: &File,
+        settings: Option<&Settings>,
         subject: String,
         references: Vec<(String, usize)>,
     ) -> Result<()> {
@@ -173,11 +183,20 @@ impl Schemas {
             .map_err(|error| file.blame(line_of(&error), error))?;
         check_decoded(parsed.canonical()).map_err(|why| file.blame(1, why))?;
 
+        let mut body = json!({"schemaType": format, "schema": file.text});
+        for (settings, key) in settings
+            .into_iter()
+            .flat_map(|it| CONTRACT.map(|key| (it, key)))
+        {
+            if let Some(text) = settings.get(key) {
+                body[key] = serde_json::from_str(text).map_err(|why| settings.blame(key, why))?;
+            }
+        }
         self.schemas.push(Schema {
             path: file.path.clone(),
             stem: file.stem.clone(),
             subject,
-            definition: Definition::new(format, &file.text),
+            body,
             references,
             parsed,
         });
@@ -211,23 +230,24 @@ impl Schemas {
 
         for schema in &self.schemas {
             let (subject, path) = (&schema.subject, &schema.path);
-            let definition = self.resolve(schema, registry)?;
-            if let Some(definition) = &definition {
-                if let Some(found) = find(registry, subject, definition)? {
-                    schema.check_is_latest(&found, registry)?;
+            if let Some(body) = self.resolve(schema, registry)? {
+                if let Some(version) = find(registry, subject, &body)? {
+                    schema.check_is_latest(version, registry)?;
                     continue;
                 }
-                let faults = match registry.test_compatibility(subject, definition) {
-                    Err(error) if error.kind == ErrorKind::NotFound => Vec::new(),
-                    tested => tested.map_err(|error| format!("{path}:1: {error}"))?,
-                };
-                if !faults.is_empty()
+                let route = format!(
+                    "/compatibility{}/versions?verbose=true",
+                    subject_path(subject)
+                );
+                let verdict = ask(registry, &Method::POST, &route, Some(&body));
+                let verdict = verdict.map_err(|error| format!("{path}:1: {error}"))?;
+                if verdict["is_compatible"] == false
                     && !new_levels.contains(&None)
                     && !new_levels.contains(&Some(subject))
                 {
                     return Err(format!(
                         "{path}:1: it is not compatible with {subject}: {}",
-                        faults.join(" ")
+                        Vec::from_iter(items(&verdict["messages"]).map(text)).join(" ")
                     ));
                 }
             }
@@ -235,11 +255,11 @@ impl Schemas {
             steps.push(Step::new(
                 format!("Register {path} under {subject}"),
                 move || {
-                    let definition = self
-                        .resolve(schema, registry)?
-                        .ok_or("a schema that it refers to is gone")?;
+                    let body = self.resolve(schema, registry)?;
+                    let body = body.ok_or("a schema that it refers to is gone")?;
+                    let route = subject_path(subject) + "/versions";
                     registry
-                        .register(subject, &definition, false)
+                        .request::<Value>(&Method::POST, &route, Some(&body))
                         .map(drop)
                         .map_err(message)
                 },
@@ -248,37 +268,36 @@ impl Schemas {
         Ok(steps)
     }
 
-    /// Gives a schema's references their versions in this registry. Returns `None` if one of them
-    /// is not registered yet.
-    fn resolve(&self, schema: &Schema, registry: &HttpRegistry) -> Result<Option<Definition>> {
+    /// Returns a schema's body, with the versions that its references have in this registry, or
+    /// `None` if one of them is not registered yet.
+    fn resolve(&self, schema: &Schema, registry: &HttpRegistry) -> Result<Option<Value>> {
         let mut references = Vec::new();
         for (name, index) in &schema.references {
             let other = &self.schemas[*index];
-            let Some(definition) = self.resolve(other, registry)? else {
+            let Some(body) = self.resolve(other, registry)? else {
                 return Ok(None);
             };
-            let Some(found) = find(registry, &other.subject, &definition)? else {
+            let Some(version) = find(registry, &other.subject, &body)? else {
                 return Ok(None);
             };
-            let reference =
-                json!({"name": name, "subject": other.subject, "version": found.version});
-            references.push(serde_json::from_value(reference).map_err(message)?);
+            references.push(json!({"name": name, "subject": other.subject, "version": version}));
         }
-        Ok(Some(schema.definition.clone().with_references(references)))
+        let mut body = schema.body.clone();
+        body["references"] = references.into();
+        Ok(Some(body))
     }
 }
 
 impl Schema {
     /// Fails if the subject has a later version, since no registration makes this one the latest.
-    fn check_is_latest(&self, found: &Registered, registry: &HttpRegistry) -> Result<()> {
+    fn check_is_latest(&self, version: i64, registry: &HttpRegistry) -> Result<()> {
         let Self { path, subject, .. } = self;
         let latest = registry.version(subject, None).map_err(message)?.version;
-        if latest == found.version || subject_and_order(&self.stem).1 != u32::MAX {
+        if i64::from(latest) == version || subject_and_order(&self.stem).1 != u32::MAX {
             return Ok(());
         }
         Err(format!(
-            "{path}:1: this is version {} of {subject}, whose latest is {latest}. Export that, or delete the later versions",
-            found.version
+            "{path}:1: this is version {version} of {subject}, whose latest is {latest}. Export that, or delete the later versions"
         ))
     }
 }
@@ -293,27 +312,63 @@ fn line_of(error: &SchemaError) -> usize {
     number.and_then(|number| number.parse().ok()).unwrap_or(1)
 }
 
-/// Looks a schema up. A file's references are in the order of their names, so several are compared
-/// in their normal form too.
-fn find(
-    registry: &HttpRegistry,
-    subject: &str,
-    definition: &Definition,
-) -> Result<Option<Registered>> {
-    for normalize in [false, true]
-        .into_iter()
-        .take(1 + usize::from(definition.references.len() > 1))
-    {
-        match registry.lookup(subject, definition, normalize) {
-            Err(error) if error.kind == ErrorKind::NotFound => {}
-            found => {
-                return found
-                    .map(Some)
-                    .map_err(|error| format!("{subject}: {error}"));
-            }
-        }
+/// Returns the version of a schema. A registration inherits what it lacks of the latest contract,
+/// so a schema is looked up with that too.
+fn find(registry: &HttpRegistry, subject: &str, body: &Value) -> Result<Option<i64>> {
+    let path = subject_path(subject);
+    let look_up = |body: &Value| {
+        let found = ask(registry, &Method::POST, &path, Some(body));
+        Result::Ok(found.map_err(|error| format!("{subject}: {error}"))?["version"].as_i64())
+    };
+    if let Some(version) = look_up(body)? {
+        return Ok(Some(version));
     }
-    Ok(None)
+
+    let latest = ask(
+        registry,
+        &Method::GET,
+        &format!("{path}/versions/latest"),
+        None,
+    )?;
+    let mut inheriting = body.clone();
+    for key in CONTRACT.into_iter().filter(|key| body[key].is_null()) {
+        inheriting[key] = latest[key].clone();
+    }
+    look_up(&inheriting)
+}
+
+/// Sends a request, whose result is null if the registry does not have the thing.
+fn ask(
+    registry: &HttpRegistry,
+    method: &Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value> {
+    match registry.request(method, path, body) {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(Value::Null),
+        response => response.map_err(message),
+    }
+}
+
+fn subject_path(subject: &str) -> String {
+    format!(
+        "/subjects/{}",
+        utf8_percent_encode(subject, NON_ALPHANUMERIC)
+    )
+}
+
+/// Fetches the parts of a version's contract as settings. A version's number is one registry's own.
+fn contract(registry: &HttpRegistry, subject: &str, version: i32) -> Result<Vec<(String, String)>> {
+    let path = format!("{}/versions/{version}?deleted=true", subject_path(subject));
+    let mut stored = ask(registry, &Method::GET, &path, None)?;
+    if let Some(Value::Object(properties)) = stored.pointer_mut("/metadata/properties") {
+        properties.remove("confluent:version");
+    }
+    let is_set = |key: &&str| stored[key].is_object() && stored[key] != json!({"properties": {}});
+    let parts = CONTRACT.into_iter().filter(is_set);
+    Ok(parts
+        .map(|key| (key.to_owned(), stored[key].to_string()))
+        .collect())
 }
 
 fn config_path(subject: Option<&str>) -> String {
@@ -324,16 +379,11 @@ fn config_path(subject: Option<&str>) -> String {
 
 /// Returns the compatibility that a subject, or the registry, has of its own.
 fn own_level(registry: &HttpRegistry, subject: Option<&str>) -> Result<Option<String>> {
-    match registry.request::<Value>(&Method::GET, &config_path(subject), None) {
-        Ok(config) => {
-            Ok(Some(text(&config["compatibilityLevel"]).to_owned()).filter(|it| !it.is_empty()))
-        }
-        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.to_string()),
-    }
+    let config = ask(registry, &Method::GET, &config_path(subject), None)?;
+    Ok(config["compatibilityLevel"].as_str().map(str::to_owned))
 }
 
-/// Exports each subject's latest schema, unless the topic that it is named after `is_made_by_others`
+/// Exports each subject's latest schema, unless the topic of its name `is_made_by_others`
 /// and no other schema refers to it.
 pub(super) fn export(
     is_made_by_others: impl Fn(&str) -> bool,
@@ -406,9 +456,9 @@ pub(super) fn export(
                 stem(&it.subject, version_of(it)),
             )
         });
-        if !definition.references.is_empty() {
-            *texts.entry(format!("{path}.properties")).or_default() +=
-                &properties(BTreeMap::from_iter(references));
+        let settings = properties(references.chain(contract(registry, subject, *version)?));
+        if !settings.is_empty() {
+            *texts.entry(format!("{path}.properties")).or_default() += &settings;
         }
 
         let (extension, text) = match (definition.format, Json::parse(&definition.text)) {

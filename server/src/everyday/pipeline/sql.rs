@@ -11,8 +11,8 @@ use ottla_sql::syntax::{CustomTypes, Statement, quoted, split};
 use serde_json::{Value, json};
 
 use self::catalog::Catalog;
-pub(super) use self::catalog::export;
-use self::declaration::{Declaration, Kind, tokens};
+pub(super) use self::catalog::{Exported, export};
+use self::declaration::{Declaration, Kind, named_topic, tokens};
 use super::Step;
 use super::folder::Folder;
 use super::services::{Api, Progress, Services, items, once_ready, text, until};
@@ -89,6 +89,12 @@ impl Declarations {
         outputs.filter_map(|it| it.topic.as_deref()).collect()
     }
 
+    /// Returns each topic that a `RETENTION_MS` applies to, with its value and its place.
+    pub(super) fn retentions(&self) -> impl Iterator<Item = (&str, i64, &str)> {
+        let all = self.ordered.iter();
+        all.filter_map(|it| Some((it.topic.as_deref()?, it.retention_ms?, &*it.place)))
+    }
+
     /// Returns the topics of all streams and tables.
     pub(super) fn topics(&self) -> BTreeSet<&str> {
         self.ordered
@@ -125,12 +131,16 @@ impl Declarations {
         let has_new_types = !steps.is_empty();
         let mut pending = Vec::<&Declaration>::new();
         for declaration in &self.ordered {
+            let has_new_input = pending.iter().any(|other| declaration.depends_on(other));
             let Some(change) = self.change(declaration, &catalog)? else {
                 steps.extend(plan_recovery(declaration, &catalog, services));
+                if let Some(step) = plan_star(declaration, has_new_input, &catalog, services) {
+                    steps.push(step);
+                    pending.push(declaration);
+                }
                 continue;
             };
 
-            let has_new_input = pending.iter().any(|other| declaration.depends_on(other));
             if !inputs.has_sources {
                 self.check_names(declaration, inputs, &catalog)?;
             }
@@ -159,15 +169,7 @@ impl Declarations {
             steps.push(Step::new(change.summary, move || {
                 let response =
                     once_ready(has_sources, || run(&change.statements, &settings, services));
-                let response = response.map_err(|why| declaration.blame(why))?;
-                for warning in items(&response).flat_map(|result| items(&result["warnings"])) {
-                    say(&declaration.blame(text(&warning["message"])));
-                }
-                let id =
-                    items(&response).find_map(|result| result["commandStatus"]["queryId"].as_str());
-                id.map_or(Ok(()), |id| {
-                    await_query(id, services).map_err(|why| declaration.blame(why))
-                })
+                complete(declaration, response, services)
             }));
             pending.push(declaration);
         }
@@ -206,6 +208,12 @@ impl Declarations {
         let Some(existing) = catalog.sources.get(name) else {
             return Ok(change("Create", declaration.text()));
         };
+        if named_topic(&declaration.text()).is_some_and(|topic| topic != existing.topic) {
+            let topic = &existing.topic;
+            return Err(declaration.blame(format!(
+                "the {noun} {name} has the topic {topic}, which cannot be changed. DROP it first"
+            )));
+        }
         let has_same_settings = {
             let stored = catalog.settings_of(existing);
             let keys = declaration
@@ -279,6 +287,67 @@ impl Declarations {
 struct Change {
     summary: String,
     statements: String,
+}
+
+/// Prints the warnings of a statement's response, and waits until its query works.
+fn complete(
+    declaration: &Declaration,
+    response: Result<Value>,
+    services: &dyn Services,
+) -> Result<()> {
+    let response = response.map_err(|why| declaration.blame(why))?;
+    for warning in items(&response).flat_map(|result| items(&result["warnings"])) {
+        say(&declaration.blame(text(&warning["message"])));
+    }
+    let id = items(&response).find_map(|result| result["commandStatus"]["queryId"].as_str());
+    id.map_or(Ok(()), |id| {
+        await_query(id, services).map_err(|why| declaration.blame(why))
+    })
+}
+
+/// Plans to run an unchanged statement again if its `*` stands for further columns by then. Those
+/// of topics and captured tables are no part of a folder, and do not count.
+fn plan_star<'a>(
+    declaration: &'a Declaration,
+    has_new_input: bool,
+    catalog: &Catalog,
+    services: &'a dyn Services,
+) -> Option<Step<'a>> {
+    let Declaration {
+        name,
+        noun,
+        reads,
+        settings,
+        ..
+    } = declaration;
+    if !declaration.has_star() || !reads.iter().any(|read| catalog.has_source(read)) {
+        return None;
+    }
+    let columns = catalog.sources.get(name)?.columns.clone();
+    let lacks_columns = move || {
+        let explained = run(
+            &format!("EXPLAIN {}", declaration.replacement()),
+            settings,
+            services,
+        );
+        let explained = explained.unwrap_or_default();
+        let mut fields = items(&explained[0]["queryDescription"]["fields"]);
+        fields.any(|field| !columns.contains(text(&field["name"])))
+    };
+
+    let summary = format!("Give the {noun} {name} any new columns of its sources");
+    (has_new_input || lacks_columns()).then(|| {
+        Step::new(summary, move || {
+            if !lacks_columns() {
+                return Ok(());
+            }
+            complete(
+                declaration,
+                run(&declaration.replacement(), settings, services),
+                services,
+            )
+        })
+    })
 }
 
 /// Plans to wait for an unchanged query that has failed or is still building, as after an

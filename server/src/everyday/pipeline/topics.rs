@@ -22,11 +22,12 @@ use crate::everyday::{Result, message};
 
 const PARTITIONS: &str = "partitions";
 const REPLICAS: &str = "replication.factor";
-const POLICY: &str = "cleanup.policy";
+pub(super) const POLICY: &str = "cleanup.policy";
+pub(super) const RETENTION: &str = "retention.ms";
 const TIERED: &str = "remote.storage.enable";
 /// A lower value of one of these removes records sooner, and −1 is the highest.
 const KEEPING: [&str; 4] = [
-    "retention.ms",
+    RETENTION,
     "retention.bytes",
     "delete.retention.ms",
     "min.compaction.lag.ms",
@@ -42,6 +43,8 @@ pub(super) struct Topic {
     partitions: Option<i32>,
     replicas: Option<i16>,
     configs: Settings,
+    /// Whether it has no file, and a statement creates it and names its retention.
+    is_implied: bool,
 }
 
 /// A topic of the cluster.
@@ -78,9 +81,45 @@ pub(super) fn read(folder: &Folder) -> Result<Vec<Topic>> {
             partitions,
             replicas,
             configs,
+            is_implied: false,
         });
     }
     Ok(topics)
+}
+
+/// Makes the `RETENTION_MS` of the statement at `place` a setting of its topic.
+pub(super) fn add_retention(
+    topics: &mut Vec<Topic>,
+    name: &str,
+    ms: i64,
+    place: &str,
+) -> Result<()> {
+    let index = topics
+        .iter()
+        .position(|it| it.name == name)
+        .unwrap_or_else(|| {
+            let mut configs = Settings::default();
+            place
+                .rsplit_once(':')
+                .map_or(place, |(path, _)| path)
+                .clone_into(&mut configs.path);
+            topics.push(Topic {
+                name: name.to_owned(),
+                partitions: None,
+                replicas: None,
+                configs,
+                is_implied: true,
+            });
+            topics.len() - 1
+        });
+    let configs = &mut topics[index].configs;
+    match configs.values.insert(RETENTION.to_owned(), ms.to_string()) {
+        Some(other) if other.parse() != Ok(ms) => {
+            let why = format!("it is {other} here, and RETENTION_MS is {ms} at {place}. Keep one");
+            Err(configs.blame(RETENTION, why))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn take_count<T: std::str::FromStr + From<u8> + PartialOrd>(
@@ -96,7 +135,7 @@ fn take_count<T: std::str::FromStr + From<u8> + PartialOrd>(
         .ok_or_else(|| settings.blame(key, "it is a number from 1 on"))
 }
 
-/// Plans the topics. Those among `outputs` are written by queries, which give them further settings.
+/// Plans the topics. Queries write the `outputs`, and give them further settings.
 pub(super) fn plan<'a>(
     wanted: &'a [Topic],
     outputs: &BTreeSet<&str>,
@@ -113,11 +152,12 @@ pub(super) fn plan<'a>(
     let existing = describe(&listed, connection)?;
     for topic in wanted {
         match existing.get(&topic.name) {
+            None if topic.is_implied => {}
             None => steps.push(topic.plan_creation(connection)?),
             Some(existing) => {
                 steps.extend(topic.plan_configs(
                     existing,
-                    outputs.contains(&*topic.name),
+                    topic.is_implied || outputs.contains(&*topic.name),
                     connection,
                 )?);
                 steps.extend(topic.plan_shape(existing, connection)?);
@@ -342,7 +382,7 @@ impl Existing {
             .collect()
     }
 
-    fn effective(&self, key: &str) -> Option<&str> {
+    pub(super) fn effective(&self, key: &str) -> Option<&str> {
         self.configs
             .iter()
             .find(|config| config.name == *key)?
@@ -396,20 +436,41 @@ fn describe(
     Ok(existing)
 }
 
-/// Exports the topics, except for the internal ones and those that `is_made_by_others`.
+/// The names by which the topics of services and of Streams are told from the user's.
+pub(super) struct Names {
+    topics: BTreeSet<String>,
+    groups: Vec<String>,
+}
+
+/// Describes the topics that are not internal.
+pub(super) fn fetch(connection: &Connection) -> Result<(BTreeMap<String, Existing>, Names)> {
+    let mut listed = list(connection)?;
+    let groups = connection.with_admin(async |admin| admin.list_groups().await.map_err(message))?;
+    let names = Names {
+        topics: listed.iter().map(|topic| topic.name.clone()).collect(),
+        groups: groups.into_iter().map(|group| group.group_id).collect(),
+    };
+    listed.retain(|topic| !topic.is_internal && !names.is_internal(&topic.name));
+    Ok((describe(&listed, connection)?, names))
+}
+
+/// Exports the topics, except for those that `is_made_by_others`. Statements name the retention of
+/// the `retained` ones.
 pub(super) fn export(
+    topics: &BTreeMap<String, Existing>,
     is_made_by_others: impl Fn(&str, &Existing, &Defaults) -> bool,
+    retained: &BTreeSet<String>,
     connection: &Connection,
     texts: &mut Texts,
 ) -> Result<()> {
-    let mut listed = list(connection)?;
-    let names = BTreeSet::from_iter(listed.iter().map(|topic| topic.name.clone()));
-    listed.retain(|topic| !topic.is_internal && !is_internal(&topic.name, &names));
     let defaults = Defaults::fetch(connection)?;
-
-    for (name, topic) in describe(&listed, connection)? {
-        if is_made_by_others(&name, &topic, &defaults) {
+    for (name, topic) in topics {
+        if is_made_by_others(name, topic, &defaults) {
             continue;
+        }
+        let mut own = topic.own();
+        if retained.contains(name) {
+            own.remove(RETENTION);
         }
         // A factor that merely follows one cluster must not be forced on another.
         let mut text = properties([(PARTITIONS, topic.partitions.to_string())]);
@@ -417,35 +478,49 @@ pub(super) fn export(
             text += &properties([(REPLICAS, topic.replicas.to_string())]);
         }
         texts.insert(
-            format!("topics/{}.properties", escape_name(&name)),
-            text + &properties(topic.own()),
+            format!("topics/{}.properties", escape_name(name)),
+            text + &properties(own),
         );
     }
     Ok(())
 }
 
-/// Tells whether a topic holds the state of a service or of an application of Streams.
-pub(super) fn is_internal(topic: &str, all: &BTreeSet<String>) -> bool {
-    let is_of_connect = ["config", "offset", "offsets", "status", "statuses"]
-        .iter()
-        .any(|word| {
-            let configs = topic
-                .rsplit_once(word)
-                .into_iter()
-                .flat_map(|(group, rest)| {
-                    ["config", "configs"].map(|it| format!("{group}{it}{rest}"))
-                });
-            let mut existing = configs.filter(|config| all.contains(config));
-            existing.any(|config| {
-                ottla_auth::secrets::is_topic_of_secrets(&config, |it| all.contains(it))
+impl Names {
+    /// Tells whether a topic holds the state of a service or of an application of Streams.
+    pub(super) fn is_internal(&self, topic: &str) -> bool {
+        let all = &self.topics;
+        // An application's id is its group, and the prefix of its topics.
+        let is_of_streams = self.groups.iter().any(|group| {
+            let name = topic
+                .strip_prefix(group)
+                .and_then(|rest| rest.strip_prefix('-'));
+            name.is_some_and(|name| {
+                ["-changelog", "-repartition"]
+                    .iter()
+                    .any(|end| name.ends_with(end))
+                    || name.ends_with("-topic") && name.to_lowercase().contains("subscription-")
             })
         });
-    is_of_connect
-        || ottla_sql::topics::is_internal(topic)
-        || topic.starts_with("__")
-        || ["ksql_processing_log", "-changelog", "-repartition"]
+        let is_of_connect = ["config", "offset", "offsets", "status", "statuses"]
             .iter()
-            .any(|end| topic.ends_with(end))
+            .any(|word| {
+                let configs = topic
+                    .rsplit_once(word)
+                    .into_iter()
+                    .flat_map(|(group, rest)| {
+                        ["config", "configs"].map(|it| format!("{group}{it}{rest}"))
+                    });
+                let mut existing = configs.filter(|config| all.contains(config));
+                existing.any(|config| {
+                    ottla_auth::secrets::is_topic_of_secrets(&config, |it| all.contains(it))
+                })
+            });
+        is_of_connect
+            || ottla_sql::topics::is_internal(topic)
+            || topic.starts_with("__")
+            || topic.ends_with("ksql_processing_log")
+            || is_of_streams
+    }
 }
 
 impl Defaults {

@@ -26,9 +26,11 @@ const LANES: usize = 8;
 const COMMIT_INTERVAL_MS: i64 = 1_000;
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const QUOTED_CHARS_MAX: usize = 300;
-/// The subject of the warning about an endpoint that keeps failing, and the failures before it.
+/// The subject of the warning about an endpoint that keeps failing, and the most failures and the
+/// longest pause without it.
 const ENDPOINT: &str = "endpoint";
 const SILENT_FAILURES: u32 = 5;
+const SILENT_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct HttpTask {
     client: Client,
@@ -40,6 +42,7 @@ pub(super) struct HttpTask {
     round: RefCell<Round>,
     /// The rounds in a row that have failed without settling a record.
     failures: u32,
+    has_warned: bool,
     commit_due_ms: Option<i64>,
 }
 
@@ -78,6 +81,7 @@ impl HttpTask {
             hasher: RandomState::new(),
             round: RefCell::default(),
             failures: 0,
+            has_warned: false,
             commit_due_ms: None,
         })
     }
@@ -274,7 +278,7 @@ impl SinkTask for HttpTask {
 
         let round = self.round.get_mut();
         if round.error.is_none() || round.has_progress {
-            if self.failures > SILENT_FAILURES {
+            if std::mem::take(&mut self.has_warned) {
                 self.context.warn(ENDPOINT, None);
             }
             self.failures = 0;
@@ -286,9 +290,10 @@ impl SinkTask for HttpTask {
         };
 
         let pause = self.retries.backoff.count_failure(&mut self.failures);
-        self.context
-            .back_off(pause.max(std::mem::take(&mut round.pause)));
-        if self.failures > SILENT_FAILURES {
+        let pause = pause.max(std::mem::take(&mut round.pause));
+        self.context.back_off(pause);
+        if self.failures > SILENT_FAILURES || pause > SILENT_PAUSE {
+            self.has_warned = true;
             self.context.warn(
                 ENDPOINT,
                 format!("{} The task keeps trying.", error.message),

@@ -19,7 +19,8 @@ pub(crate) const TABLE_ROWS: &str = "ottla.join.table.rows";
 pub(crate) const CLOCK_DELAY: &str = "ottla.watermarks.clock.delay.ms";
 /// The setting by which deleted rows leave a query's topics and stores.
 pub(super) const COMPACTION_LAG: &str = "topic.max.compaction.lag.ms";
-pub(super) const COMPACTION_LAG_MS: &str = "604800000";
+/// The `max.compaction.lag.ms` that a query gives its topics by default.
+pub const COMPACTION_LAG_MS: &str = "604800000";
 pub(super) const SINK_ORDERED: &str = "ottla.sql.sink.ordered";
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 const GUARANTEE: &str = "processing.guarantee";

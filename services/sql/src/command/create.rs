@@ -836,7 +836,7 @@ pub(super) fn check_topology(query: &PersistentQuery) -> Result<()> {
 }
 
 /// Returns the longer of a statement's `RETENTION_MS` and the `RETENTION` of its window.
-fn named_retention_ms(create: &Create) -> Result<Option<i64>> {
+pub fn named_retention_ms(create: &Create) -> Result<Option<i64>> {
     let of_topic = Properties(&create.properties).number("RETENTION_MS", -1)?;
     let of_window = create
         .query

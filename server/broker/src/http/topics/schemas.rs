@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use axum::body::to_bytes;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use bytes::Bytes;
+use ottla_base::registry_error::{self, ErrorKind};
 use ottla_node::security::Keys;
 use serde_json::{Value, json};
 
@@ -26,10 +27,19 @@ const CACHED_MAX: usize = 100;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Fetches a schema with its references, and compiles it. It blocks.
-pub type CompileSchema = fn(SchemaSource) -> Result<Arc<Encode>, String>;
+pub type CompileSchema = fn(SchemaSource) -> registry_error::Result<Arc<Encode>>;
 
 /// Encodes JSON with a schema, behind that schema's id.
-pub type Encode = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync;
+pub type Encode = dyn Fn(&[u8], JsonForm) -> Result<Vec<u8>, String> + Send + Sync;
+
+/// The way in which JSON spells a schema's values.
+#[derive(Clone, Copy, Debug)]
+pub enum JsonForm {
+    /// As `ottla tail` shows them, with bytes in base64.
+    Shown,
+    /// As the format's own specification has it. Avro's has a character for each byte.
+    Standard,
+}
 
 /// The place of a schema, and the means to fetch it.
 #[derive(Debug)]
@@ -115,6 +125,10 @@ impl Schemas {
             _ => self.latest_id(&registry, &subject).await?,
         };
         let Some(id) = id else { return Ok(None) };
+        let form = match choice {
+            SchemaChoice::Latest => JsonForm::Shown,
+            _ => JsonForm::Standard,
+        };
 
         let encode = self.encoder(parts, &registry, subject, id, is_key).await?;
         let mut encode_all = || {
@@ -125,7 +139,7 @@ impl Schemas {
                 } else {
                     &mut record.value
                 } {
-                    match encode(json) {
+                    match encode(json, form) {
                         Ok(encoded) => *json = encoded.into(),
                         Err(why) => return Err(Error::new(42203, posted.blame(index, why))),
                     }
@@ -276,7 +290,14 @@ impl Schemas {
         };
         let compiled = tokio::task::spawn_blocking(move || compile(source)).await;
         let compiled = compiled.map_err(|_| Error::new(503, "the node is stopping"))?;
-        let encode = compiled.map_err(|why| Error::new(40801, why))?;
+        let encode = compiled.map_err(|error| {
+            let code = match error.kind {
+                ErrorKind::Unreachable => 503,
+                ErrorKind::Denied => 40301,
+                _ => 42205,
+            };
+            Error::new(code, format!("the schema {id} cannot be used: {error}"))
+        })?;
         bounded(&self.encoders).insert((id, is_key), Arc::clone(&encode));
         Ok(encode)
     }

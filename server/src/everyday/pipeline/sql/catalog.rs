@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_sql::catalog::COMPACTION_LAG_MS;
+use ottla_sql::command::RETENTION_FROM_WRITE;
 use ottla_sql::syntax::{CustomTypes, quoted, quoted_text, words};
 use serde_json::Value;
 
-use super::declaration::{Declaration, Kind, split_head};
+use super::declaration::{Declaration, Kind, property, split_head, with_retention};
 use super::{START, new_type, run};
 use crate::everyday::Result;
 use crate::everyday::pipeline::folder::{Texts, escape_name};
 use crate::everyday::pipeline::services::{Services, items, strings, text};
+use crate::everyday::pipeline::topics::{Existing, POLICY, RETENTION};
 
 pub(super) struct Catalog {
     pub(super) types: CustomTypes,
@@ -21,7 +24,10 @@ pub(super) struct Catalog {
 /// A stream or table.
 pub(super) struct Source {
     name: String,
-    topic: String,
+    pub(super) topic: String,
+    pub(super) columns: BTreeSet<String>,
+    /// The `cleanup.policy` that a query gives its topic.
+    policy: &'static str,
     /// The text that makes it as it is now.
     pub(super) statements: String,
     /// Whether the user may see the queries, and none of them writes it.
@@ -32,13 +38,26 @@ pub(super) struct Query {
     pub(super) id: String,
     pub(super) sink: String,
     pub(super) statement: String,
+    /// The streams, tables and topics that it reads.
+    reads: Vec<String>,
     settings: BTreeMap<String, String>,
     /// Whether it has failed, or is still building its table.
     pub(super) is_unsettled: bool,
 }
 
+/// The topics that the exported statements take care of.
+#[derive(Default)]
+pub(in crate::everyday::pipeline) struct Exported {
+    /// Those that queries write.
+    pub(in crate::everyday::pipeline) outputs: BTreeSet<String>,
+    /// Those that their queries would create just as they are.
+    pub(in crate::everyday::pipeline) made: BTreeSet<String>,
+    /// Those whose retention is a statement's `RETENTION_MS`.
+    pub(in crate::everyday::pipeline) retained: BTreeSet<String>,
+}
+
 impl Catalog {
-    /// Fetches the catalogue. A user who may not list the queries gets none, unless `needs_queries`.
+    /// Fetches the catalogue. One who may not list the queries gets none, unless `needs_queries`.
     pub(super) fn fetch(needs_queries: bool, services: &dyn Services) -> Result<Self> {
         let show = |statements| run(statements, &BTreeMap::new(), services);
         let lists =
@@ -50,13 +69,18 @@ impl Catalog {
 
         let persistent =
             items(&described[0]["queryDescriptions"]).filter(|it| it["queryType"] == "PERSISTENT");
-        let queries = Vec::from_iter(persistent.map(|query| Query {
-            id: text(&query["id"]).to_owned(),
-            sink: text(&query["sinks"][0]).to_owned(),
-            statement: text(&query["statementText"]).to_owned(),
-            settings: strings(&query["overriddenProperties"]),
-            is_unsettled: query["state"] == "ERROR"
-                || query["state"] != "PAUSED" && build_notice(query).is_some(),
+        let queries = Vec::from_iter(persistent.map(|query| {
+            Query {
+                id: text(&query["id"]).to_owned(),
+                sink: text(&query["sinks"][0]).to_owned(),
+                statement: text(&query["statementText"]).to_owned(),
+                reads: items(&query["sources"])
+                    .map(|it| text(it).to_owned())
+                    .collect(),
+                settings: strings(&query["overriddenProperties"]),
+                is_unsettled: query["state"] == "ERROR"
+                    || query["state"] != "PAUSED" && build_notice(query).is_some(),
+            }
         }));
 
         let mut sources = BTreeMap::new();
@@ -65,6 +89,17 @@ impl Catalog {
             let source = Source {
                 name: name.clone(),
                 topic: text(&description["topic"]).to_owned(),
+                columns: items(&description["fields"])
+                    .map(|it| text(&it["name"]).to_owned())
+                    .collect(),
+                policy: match (
+                    description["type"] == "STREAM",
+                    description["windowType"].is_null(),
+                ) {
+                    (true, _) => "delete",
+                    (false, true) => "compact",
+                    (false, false) => "compact,delete",
+                },
                 statements: as_creation(description),
                 has_no_writer: !described.is_null()
                     && queries.iter().all(|query| query.sink != name),
@@ -113,6 +148,54 @@ impl Catalog {
         queries
             .find(|query| query.sink == source.name && !query.is_insert())
             .map(|query| &query.settings)
+    }
+
+    /// Tells whether a query would create its topic just as it is. It takes what its statement does
+    /// not name from its inputs. An input that is no topic here, such as a captured table, fits.
+    fn makes_topic(&self, source: &Source, topics: &BTreeMap<String, Existing>) -> bool {
+        let Some(topic) = topics.get(&source.topic) else {
+            return true;
+        };
+        let queries = self.queries.iter();
+        let reads = queries
+            .filter(|it| it.sink == source.name && !it.is_insert())
+            .flat_map(|it| &it.reads);
+        let inputs = Option::<Vec<_>>::from_iter(reads.map(|name| {
+            match self.sources.get(name) {
+                Some(input) => topics.get(&input.topic),
+                None => topics
+                    .iter()
+                    .find(|(it, _)| it.eq_ignore_ascii_case(name))
+                    .map(|(_, it)| it),
+            }
+        }));
+        let inputs = inputs.unwrap_or_default();
+        let inherits = |is_same: &dyn Fn(&Existing) -> bool| {
+            inputs.is_empty() || inputs.iter().any(|input| is_same(input))
+        };
+
+        let text = &source.statements;
+        let has_partitions = match property(text, "partitions") {
+            Some(named) => text[named].trim_matches('\'').parse() == Ok(topic.partitions),
+            None => inherits(&|input| input.partitions == topic.partitions),
+        };
+        let has_retention = source.policy == "compact"
+            || words(text).any(|(word, _)| word == "retention" || word == "retention_ms")
+            || inherits(&|input| input.effective(RETENTION) == topic.effective(RETENTION));
+        let bytes = |input: &&Existing| input.effective("max.message.bytes")?.parse::<i64>().ok();
+        let is_made = |(key, value): (&str, &str)| match key {
+            POLICY | RETENTION | RETENTION_FROM_WRITE | "message.timestamp.after.max.ms" => true,
+            "max.compaction.lag.ms" => value == COMPACTION_LAG_MS,
+            "max.message.bytes" => {
+                inputs.is_empty()
+                    || value.parse() == Ok(inputs.iter().filter_map(bytes).sum::<i64>())
+            }
+            _ => key.starts_with("ottla."),
+        };
+        has_partitions
+            && has_retention
+            && topic.effective(POLICY) == Some(source.policy)
+            && topic.own().into_iter().all(is_made)
     }
 }
 
@@ -201,32 +284,44 @@ fn type_text(schema: &Value) -> String {
     }
 }
 
-/// Writes a file for each type, stream and table, and returns the topics that queries have made.
+/// Writes a file for each type, stream and table.
 pub(in crate::everyday::pipeline) fn export(
+    topics: &BTreeMap<String, Existing>,
     services: &dyn Services,
     texts: &mut Texts,
-) -> Result<BTreeSet<String>> {
+) -> Result<Exported> {
     let catalog = Catalog::fetch(true, services)?;
     for (name, definition) in &catalog.types {
         *texts.entry("sql/types.sql".to_owned()).or_default() +=
             &(type_statement(name, definition) + "\n");
     }
 
-    let mut outputs = BTreeSet::new();
+    let mut exported = Exported::default();
     for source in catalog
         .sources
         .values()
         .filter(|it| !it.topic.ends_with("ksql_processing_log"))
     {
         if source.has_query() {
-            outputs.insert(source.topic.clone());
+            exported.outputs.insert(source.topic.clone());
+            if catalog.makes_topic(source, topics) {
+                exported.made.insert(source.topic.clone());
+            }
         }
+        let retention = topics
+            .get(&source.topic)
+            .and_then(|topic| topic.effective(RETENTION));
+        let retaining = retention.and_then(|ms| with_retention(&source.statements, ms));
+        if retaining.is_some() {
+            exported.retained.insert(source.topic.clone());
+        }
+        let statements = retaining.as_ref().unwrap_or(&source.statements);
 
         let mut settings = catalog.settings_of(source).cloned().unwrap_or_default();
         settings.retain(|key, value| key != START || value != "earliest");
         let mut inserts = Vec::from_iter(catalog.inserts_into(&source.name));
         inserts.sort_by_key(|query| &query.statement);
-        let mut file = with_settings(&source.statements, &settings, inserts.is_empty());
+        let mut file = with_settings(statements, &settings, inserts.is_empty());
         for query in inserts {
             let mut settings = query.settings.clone();
             settings.remove(START);
@@ -242,7 +337,7 @@ pub(in crate::everyday::pipeline) fn export(
             .entry(format!("sql/{}.sql", escape_name(&name)))
             .or_default() += &file;
     }
-    Ok(outputs)
+    Ok(exported)
 }
 
 /// Puts a statement after the `SET`s of its settings. Unless it `is_last`, they end after it.

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::ops::Range;
 
+use ottla_sql::command::named_retention_ms;
 use ottla_sql::executor::Session;
 use ottla_sql::syntax::{CustomTypes, Piece, SourceKind, Statement, split, words};
 
 use crate::everyday::Result;
 use crate::everyday::pipeline::folder::{File, environment_variable, variables};
+
+const RETENTION: &str = "retention_ms";
 
 /// A stream, table or view, or a query that inserts into a stream.
 pub(super) struct Declaration {
@@ -16,6 +20,8 @@ pub(super) struct Declaration {
     /// The name of the stream, table or view.
     pub(super) name: String,
     pub(super) topic: Option<String>,
+    /// The retention that its `RETENTION_MS` gives the topic.
+    pub(super) retention_ms: Option<i64>,
     /// The streams, tables and topics that its query reads.
     pub(super) reads: Vec<String>,
     /// The statement that makes it, and any that add columns.
@@ -71,6 +77,7 @@ pub(super) fn read(file: &File, types: &CustomTypes) -> Result<Vec<Declaration>>
             noun: "stream",
             name: String::new(),
             topic: None,
+            retention_ms: None,
             reads: reads.map(|relation| relation.name.text.clone()).collect(),
             statements: vec![text.clone()],
             settings: settings.collect(),
@@ -92,6 +99,10 @@ pub(super) fn read(file: &File, types: &CustomTypes) -> Result<Vec<Declaration>>
                 declaration.name.clone_from(&create.name.text);
                 declaration.topic =
                     Some(named_topic(&text).unwrap_or_else(|| create.name.text.clone()));
+                if property(&text, RETENTION).is_some() {
+                    let named = named_retention_ms(create);
+                    declaration.retention_ms = named.map_err(|error| blame(&error))?;
+                }
                 declarations.push(declaration);
             }
             Some(Statement::InsertInto { target, .. }) => {
@@ -147,13 +158,34 @@ fn define_variables(piece: Piece<'_>, session: &mut Session, file: &File) -> Res
     Ok(())
 }
 
+/// Finds the value of a key, which is given in lower case, in a statement's first `WITH (…)`.
+pub(super) fn property(statement: &str, key: &str) -> Option<Range<usize>> {
+    let words = Vec::from_iter(words(statement));
+    let is = |at: usize, text: &str| {
+        let written = words
+            .get(at)
+            .map(|(_, span)| &statement[span.start..span.end]);
+        written.is_some_and(|written| written.eq_ignore_ascii_case(text))
+    };
+    let with = (0..words.len()).find(|at| is(*at, "with") && is(at + 1, "("))?;
+    let end = (with..words.len()).find(|at| is(*at, ")"))?;
+    let is_key = |at: &usize| words[*at].0.eq_ignore_ascii_case(key) && is(at + 1, "=");
+    let first = (with..end).find(is_key)? + 2;
+    let last = (first..end).find(|at| is(*at, ",")).unwrap_or(end) - 1;
+    (first <= last).then(|| words[first].1.start..words[last].1.end)
+}
+
 /// Returns the value of a statement's `KAFKA_TOPIC`.
-fn named_topic(statement: &str) -> Option<String> {
-    let words = Vec::from_iter(words(statement).map(|(word, _)| word));
-    let found = words
-        .array_windows()
-        .find(|[key, sign, _]| key.eq_ignore_ascii_case("kafka_topic") && sign == "=");
-    found.map(|[.., topic]| topic.clone())
+pub(super) fn named_topic(statement: &str) -> Option<String> {
+    let value = &statement[property(statement, "kafka_topic")?];
+    words(value).next().map(|(topic, _)| topic)
+}
+
+/// Replaces the value of a statement's `RETENTION_MS`. Returns `None` if it has none.
+pub(super) fn with_retention(statement: &str, ms: &str) -> Option<String> {
+    let mut changed = statement.to_owned();
+    changed.replace_range(property(statement, RETENTION)?, ms);
+    Some(changed)
 }
 
 /// Splits a `CREATE`, or an `ALTER … AS`, into the words of its kind and the text from its name on.
@@ -191,9 +223,12 @@ pub(super) fn split_head(statement: &str) -> Option<(String, &str)> {
     Some((kind.join(" "), &statement[words.get(name_at)?.1.start..]))
 }
 
-/// Returns the tokens by which two statements are equal. Comments, white space, the case of what is
-/// not in quotes, `OR REPLACE` and `IF NOT EXISTS` do not count.
+/// Returns the tokens that make two statements equal. Comments, white space, the case of what is
+/// not in quotes, `OR REPLACE` and `IF NOT EXISTS` do not count. Nor does the value of
+/// `RETENTION_MS`, which is compared with the topic's.
 pub(super) fn tokens(statement: &str) -> Vec<String> {
+    let timeless = with_retention(statement, "0");
+    let statement = timeless.as_deref().unwrap_or(statement);
     let (kind, rest) = split_head(statement).unwrap_or((String::new(), statement));
     let tokens = words(rest).map(|(word, span)| match &rest[span.start..span.end] {
         written if written.ends_with(['\'', '"', '`']) => written.to_owned(),
@@ -217,6 +252,14 @@ impl Declaration {
             Some((kind, rest)) => format!("CREATE OR REPLACE {kind} {rest}"),
             None => text,
         }
+    }
+
+    /// Tells whether its columns depend on those of its sources, by a `*`.
+    pub(super) fn has_star(&self) -> bool {
+        let is_star = |[before, token]: &[String; 2]| {
+            token == "*" && ["select", "distinct", ",", "."].contains(&before.as_str())
+        };
+        matches!(self.kind, Kind::Derived(_)) && tokens(&self.text()).array_windows().any(is_star)
     }
 
     pub(super) fn is_same_thing(&self, other: &Self) -> bool {
@@ -253,6 +296,18 @@ impl Declaration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_property_is_found_only_in_the_with_clause() {
+        let statement = "CREATE STREAM s WITH (RETENTION_MS = -1, kafka_topic='a)') AS SELECT 1";
+        assert_eq!(named_topic(statement).as_deref(), Some("a)"));
+        assert_eq!(
+            with_retention(statement, "5"),
+            Some(statement.replace("-1", "5"))
+        );
+        let filter = "CREATE STREAM s WITH (PARTITIONS=1) AS SELECT a FROM t WHERE kafka_topic='a'";
+        assert_eq!(named_topic(filter), None);
+    }
 
     #[test]
     fn only_the_meaning_of_a_statement_is_compared() {
