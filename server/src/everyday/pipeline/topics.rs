@@ -32,6 +32,8 @@ const KEEPING: [&str; 4] = [
     "delete.retention.ms",
     "min.compaction.lag.ms",
 ];
+/// The pseudo key under which Ottla lists only a topic's own settings. Apache Kafka lists nothing.
+const OWN: &str = "ottla.own.configs.v1";
 const TOPIC_RESOURCE: i8 = 2;
 const OWN_SOURCE: i8 = 1;
 const CREATE_TIMEOUT_MS: i32 = 20_000;
@@ -149,17 +151,25 @@ pub(super) fn plan<'a>(
     let names = BTreeSet::from_iter(wanted.iter().map(|topic| &*topic.name));
     let mut listed = list(connection)?;
     listed.retain(|topic| names.contains(&*topic.name));
-    let existing = describe(&listed, connection)?;
+    let is_shared = |topic: &Topic| topic.is_implied || outputs.contains(&*topic.name);
+
+    // Most topics are unchanged, and their defaults would be most of the work.
+    let mut existing = describe(&listed, Some(OWN), connection)?;
+    let is_unchanged = |topic: &&Topic| {
+        existing.get(&topic.name).is_some_and(|brief| {
+            brief.effective(OWN).is_some() && topic.changes(brief, is_shared(topic)).is_empty()
+        })
+    };
+    let unchanged = BTreeSet::from_iter(wanted.iter().filter(is_unchanged).map(|it| &*it.name));
+    listed.retain(|topic| !unchanged.contains(&*topic.name));
+    existing.extend(describe(&listed, None, connection)?);
+
     for topic in wanted {
         match existing.get(&topic.name) {
             None if topic.is_implied => {}
             None => steps.push(topic.plan_creation(connection)?),
             Some(existing) => {
-                steps.extend(topic.plan_configs(
-                    existing,
-                    topic.is_implied || outputs.contains(&*topic.name),
-                    connection,
-                )?);
+                steps.extend(topic.plan_configs(existing, is_shared(topic), connection)?);
                 steps.extend(topic.plan_shape(existing, connection)?);
             }
         }
@@ -396,12 +406,14 @@ pub(super) fn list(connection: &Connection) -> Result<Vec<TopicDescription>> {
 }
 
 fn describe_one(topic: TopicDescription, connection: &Connection) -> Result<Existing> {
-    let described = describe(&[topic], connection)?.pop_first();
+    let described = describe(&[topic], None, connection)?.pop_first();
     Ok(described.ok_or("the broker has not described the topic")?.1)
 }
 
+/// Describes topics with all their settings, or with those of one `key`.
 fn describe(
     topics: &[TopicDescription],
+    key: Option<&str>,
     connection: &Connection,
 ) -> Result<BTreeMap<String, Existing>> {
     let mut existing = BTreeMap::new();
@@ -418,7 +430,7 @@ fn describe(
         let resources = chunk.iter().map(|topic| DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: (&topic.name).into(),
-            configuration_keys: None,
+            configuration_keys: key.map(|key| vec![key.into()]),
         });
         let request = DescribeConfigsRequest {
             resources: resources.collect(),
@@ -451,7 +463,7 @@ pub(super) fn fetch(connection: &Connection) -> Result<(BTreeMap<String, Existin
         groups: groups.into_iter().map(|group| group.group_id).collect(),
     };
     listed.retain(|topic| !topic.is_internal && !names.is_internal(&topic.name));
-    Ok((describe(&listed, connection)?, names))
+    Ok((describe(&listed, None, connection)?, names))
 }
 
 /// Exports the topics, except for those that `is_made_by_others`. Statements name the retention of

@@ -17,7 +17,7 @@ use super::{Env, Handled, Outcome, Pending};
 use crate::broker::request::Request;
 use crate::config::{self, BrokerConfig, ConfigSource, DescribedConfig};
 use crate::controller::names;
-use crate::loggers::{Level, Levels};
+use crate::loggers::Levels;
 use crate::machine::Effect;
 use crate::metadata::following::Following;
 use crate::metadata::{ConfigResource, ConfigResourceType};
@@ -36,6 +36,10 @@ const PRODUCERS: &str = "ottla.producers.v1";
 /// A pseudo key of topics that gives a line `PARTITION BYTES` for each tiered partition that the
 /// broker leads, when it is the only key requested.
 const REMOTE_BYTES: &str = "ottla.remote.bytes.v1";
+
+/// A pseudo key of topics that lists itself and the topic's own settings, without the many
+/// defaults, when it is the only key requested.
+const OWN: &str = "ottla.own.configs.v1";
 
 /// A request for partitions' sizes in remote storage, waiting for the shards' reports.
 #[derive(Clone, Debug)]
@@ -61,11 +65,7 @@ pub(crate) fn handle<S: LogStore>(
     }
 
     let wants = |name: &str| {
-        let is_it = |resource: &DescribeConfigsResource| {
-            resource.resource_type == ConfigResourceType::Topic.code()
-                && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == name)
-        };
-        !asked.resources.is_empty() && asked.resources.iter().all(is_it)
+        !asked.resources.is_empty() && asked.resources.iter().all(|it| asks_only_for(it, name))
     };
 
     if wants(REMOTE_BYTES) {
@@ -99,6 +99,12 @@ pub(crate) fn handle<S: LogStore>(
         return Ok(Outcome::Wait(Box::new(Pending::DescribeConfigs(asked))));
     }
     Ok(answer(env, request, &asked, &Levels::default()))
+}
+
+/// Tells whether a resource is a topic of which one pseudo key is requested.
+fn asks_only_for(resource: &DescribeConfigsResource, name: &str) -> bool {
+    resource.resource_type == ConfigResourceType::Topic.code()
+        && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == name)
 }
 
 /// Answers a DescribeConfigs request for `ottla.producers.v1`, a read-only pseudo-key through which
@@ -227,7 +233,8 @@ pub(crate) fn answer<S: LogStore>(
             .flatten()
             .map(Str::as_str)
             .into_set();
-        let wanted = |config: &DescribedConfig| keys.is_empty() || keys.contains(&*config.name);
+        let wants_all = keys.is_empty() || asks_only_for(resource, OWN);
+        let wanted = |config: &DescribedConfig| wants_all || keys.contains(&*config.name);
         let entry = |config: DescribedConfig| {
             entry(config, asked.include_synonyms, asked.include_documentation)
         };
@@ -283,6 +290,13 @@ fn describe<S: LogStore>(
                 return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
             };
             let own = set(ConfigResourceType::Topic);
+            if asks_only_for(asked, OWN) {
+                let pairs = [(OWN, "")].into_iter().chain(str_pairs(&own));
+                let source = ConfigSource::DynamicTopicConfig;
+                return Ok(pairs
+                    .map(|(key, value)| untyped(key, value.to_owned(), source))
+                    .collect());
+            }
             let mut described = config::describe_topic(broker, str_pairs(&own));
             Following::of(env.image(), topic.id).describe(&mut described);
             Ok(described)
@@ -323,7 +337,13 @@ fn describe<S: LogStore>(
             Ok(id) if id == env.config.node_id => Ok(levels
                 .all()
                 .into_iter()
-                .map(|(name, level)| describe_logger(name, level))
+                .map(|(name, level)| {
+                    untyped(
+                        name,
+                        level.to_string(),
+                        ConfigSource::DynamicBrokerLoggerConfig,
+                    )
+                })
                 .collect()),
             Ok(_) => {
                 let own = env.config.node_id;
@@ -372,13 +392,13 @@ fn describe_for_zookeeper_tool<S: LogStore>(
     Some(described)
 }
 
-/// Describes a logger's level as a configuration entry.
-fn describe_logger(name: &str, level: Level) -> DescribedConfig {
+/// Describes a value that has no definition, such as a logger's level.
+fn untyped(name: &str, value: String, source: ConfigSource) -> DescribedConfig {
     DescribedConfig {
         name: name.to_owned(),
-        value: Some(level.to_string()),
+        value: Some(value),
         read_only: false,
-        source: ConfigSource::DynamicBrokerLoggerConfig,
+        source,
         is_sensitive: false,
         synonyms: Vec::new(),
         config_type: 0,
