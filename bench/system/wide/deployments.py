@@ -45,7 +45,8 @@ def poster(node: Node) -> Callable[[], None]:
 
 
 def producer(node: Node) -> Callable[[], None]:
-    client = Producer({"bootstrap.servers": node.broker, "linger.ms": 0, "enable.idempotence": True})
+    settings = {"linger.ms": 0, "enable.idempotence": True, "log_level": 0}
+    client = Producer({"bootstrap.servers": node.broker, **settings})
 
     def send() -> None:
         client.produce("hooks", ORDER)
