@@ -357,7 +357,12 @@ impl Running {
             .flat_map(|it| it.thread.borrow().metrics().into_values());
         let late: u64 = tasks.map(|it| it.late_records).sum();
         let mut extra = rows(&self.result.replace(":late", &late.to_string()));
-        let is_plausible = !extra.is_empty() && (late > 0) == self.result.contains(":late");
+        // Another seed may feed its few records before a window closes.
+        let is_plausible = !extra.is_empty()
+            && match self.result.contains(":late") {
+                true => late > 0 || std::env::var("OTTLA_SQL_SEEDS").is_ok(),
+                false => late == 0,
+            };
         let is_missing = |row: &Vec<Value>| {
             extra
                 .iter()
