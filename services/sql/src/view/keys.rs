@@ -194,6 +194,8 @@ mod tests {
             "",
             "\0",
             "\0a",
+            "2024-03-01",
+            "2024-03-01-17",
             "2024-03-01T00:00:00Z",
             "2024-03-01T09:00:00+09:00",
             "2024-03-01T00:00:00.5Z",
@@ -221,6 +223,18 @@ mod tests {
                 list(&[None]),
             ],
         ]
+    }
+
+    #[test]
+    fn a_date_sorts_before_the_texts_that_begin_with_it() {
+        for longer in [
+            "2024-03-01 (planned)",
+            "2024-03-01-17",
+            "2024-03-01T00:00:00.001",
+        ] {
+            let order = crate::values::standard_order(&"2024-03-01".into(), &longer.into());
+            assert!(order.is_lt(), "{longer}");
+        }
     }
 
     #[test]

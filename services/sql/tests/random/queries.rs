@@ -304,9 +304,14 @@ impl Generator {
             .enumerate()
             .map(|(index, item)| format!("{item} AS c{index}"))
             .collect();
+        // The last bits of these differ between engines, and so does which of them are equal.
+        let is_exact = !["VAR_SAMP", "STDDEV", "PERCENTILE_CONT"]
+            .iter()
+            .any(|name| items.iter().any(|item| item.contains(name)));
+        let distinct = self.sometimes(0.2, &["DISTINCT "]);
         let mut text = format!(
             "SELECT {}{} FROM {from}",
-            self.sometimes(0.2, &["DISTINCT "]),
+            if is_exact { &distinct } else { "" },
             named.join(", ")
         );
         let conditions = [
@@ -344,11 +349,14 @@ impl Generator {
                 .into_iter()
                 .rev()
                 .map(|key| key + self.pick(&directions));
-            text += &format!("\nORDER BY {}", keys.collect::<Vec<_>>().join(", "));
-            text += &self.sometimes(
+            let keys = keys.collect::<Vec<_>>().join(", ");
+            let limit = self.sometimes(
                 0.6,
                 &[" LIMIT 1", " LIMIT 7", " LIMIT 5 OFFSET 3", " OFFSET 2"],
             );
+            if is_exact {
+                text += &format!("\nORDER BY {keys}{limit}");
+            }
         }
         text
     }
