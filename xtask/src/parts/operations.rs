@@ -67,7 +67,7 @@ pub fn views_deep(given: &Given) -> Outcome {
     run(test, given.limit)?;
 
     let first = u64::from(given.seed as u32);
-    suites::suites(&["sql::scripts::views::a_view_equals"])
+    suites::suites(&["sql::scripts::views"])
         .env("OTTLA_SQL_SEEDS", format!("{first}..{}", first + 250))
         .run(given)
 }
