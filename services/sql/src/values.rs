@@ -232,8 +232,10 @@ pub(crate) fn sortable_text(text: &str) -> Cow<'_, str> {
     let plain = plain.as_str().unwrap_or(text);
     // A date alone is an instant too, and has to stay before the other texts that begin with it.
     let is_midnight = ns % (i128::from(DAY_MS) * 1_000_000) == 0;
-    let date = plain.split_once('T').filter(|_| is_midnight);
-    date.map_or(plain, |(date, _)| date).to_owned().into()
+    match plain.split_once('T') {
+        Some((date, _)) if is_midnight => date.to_owned().into(),
+        _ => plain.to_owned().into(),
+    }
 }
 
 /// Estimates the memory that a value takes, in bytes.
